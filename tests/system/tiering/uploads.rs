@@ -16,11 +16,14 @@ use tonic::{Code, transport::Channel};
 
 use crate::tiering::fixtures::{
     Bucket, Fault, Operation, SEGMENT_BYTES, TOPIC, VALUE_BYTES, alter, append, assert_reads,
-    batch, cold, create, describe, fetch, produce, retried, tiered, uploaded, value,
+    batch, cold, create, describe, fetch, kelda, produce, retried, tiered, uploaded, value,
 };
 
 /// Records of a full segment.
 const SEGMENT: i64 = SEGMENT_BYTES as i64 / VALUE_BYTES as i64;
+
+/// So many segments on the disk get three pages, and fewer than 32 get none.
+const MANY: i64 = 36 * SEGMENT;
 
 /// Its records stay on the disk, so it has only full segments.
 fn warm() -> TopicConfig {
@@ -40,6 +43,13 @@ async fn until(
         holds(&partition).then_some(partition)
     })
     .await
+}
+
+async fn paged(bucket: &Bucket, channel: &Channel, count: usize) {
+    until(channel, "the uploads end with so many pages", |it| {
+        bucket.pages().len() == count && it.tier.is_some_and(|it| it.upload_lag_ms == 0)
+    })
+    .await;
 }
 
 async fn assert_trimmed(channel: &Channel, offset: i64) {
@@ -76,7 +86,7 @@ async fn full_segments_are_put_side_by_side_without_waiting_for_retention() {
     bucket.heal();
     uploaded(channel, 0, end).await;
     let idle = until(channel, "a segment that only fills has no lag", |it| {
-        bucket.pages().len() == 3 && it.tier.is_some_and(|it| it.upload_lag_ms == 0)
+        it.tier.is_some_and(|it| it.upload_lag_ms == 0)
     });
     let tier = idle.await.tier.unwrap();
     assert_eq!(
@@ -95,10 +105,7 @@ async fn a_replica_keeps_its_records_until_it_has_seen_their_object() {
     create(channel, 1, warm()).await;
     produce(channel, 0, 0..end).await;
     uploaded(channel, 0, end).await;
-    until(channel, "the segments are in pages", |it| {
-        bucket.pages().len() == 2 && it.tier.is_some_and(|it| it.upload_lag_ms == 0)
-    })
-    .await;
+    paged(&bucket, channel, 0).await;
 
     bucket.inject(&[Operation::Size, Operation::Get], Fault::Fail);
     // Local retention goes on without uploads.
@@ -124,18 +131,16 @@ async fn a_replica_keeps_its_records_until_it_has_seen_their_object() {
 async fn a_replica_uploads_missing_segments_again_before_it_purges_their_records() {
     let bucket = Bucket::new();
     let node = bucket.node().await;
-    let (channel, end) = (&node.channel, 5 * SEGMENT);
+    let (channel, end) = (&node.channel, MANY);
     create(channel, 1, warm()).await;
     produce(channel, 0, 0..end).await;
     uploaded(channel, 0, end).await;
-    until(channel, "four segments are in pages", |it| {
-        bucket.pages().len() == 2 && it.tier.is_some_and(|it| it.upload_lag_ms == 0)
-    })
-    .await;
+    paged(&bucket, channel, 3).await;
     let segments = bucket.segments();
     let contents = Vec::from_iter(segments.iter().map(|it| fs::read(it).unwrap()));
     fs::remove_file(&segments[0]).unwrap();
     fs::write(&segments[3], &contents[3][..100]).unwrap();
+    fs::remove_file(&segments[30]).unwrap();
 
     alter(channel, tiered()).await.unwrap();
     cold(channel, 0, end).await;
@@ -149,14 +154,11 @@ async fn a_replica_uploads_missing_segments_again_before_it_purges_their_records
 async fn a_replica_keeps_the_records_of_a_missing_page_until_it_is_back() {
     let bucket = Bucket::new();
     let node = bucket.node().await;
-    let (channel, end) = (&node.channel, 5 * SEGMENT);
+    let (channel, end) = (&node.channel, MANY);
     create(channel, 1, warm()).await;
     produce(channel, 0, 0..end).await;
     uploaded(channel, 0, end).await;
-    until(channel, "four segments are in pages", |it| {
-        bucket.pages().len() == 2 && it.tier.is_some_and(|it| it.upload_lag_ms == 0)
-    })
-    .await;
+    paged(&bucket, channel, 3).await;
     let page = bucket.pages().remove(1);
     let content = fs::read(&page).unwrap();
     fs::remove_file(&page).unwrap();
@@ -165,6 +167,23 @@ async fn a_replica_keeps_the_records_of_a_missing_page_until_it_is_back() {
     let tier = cold(channel, 0, 1).await.tier.unwrap();
     assert_eq!(tier.local_start_offset, 2 * SEGMENT);
     assert_reads(channel, 0, 0..end).await;
+    let file = page.file_name().unwrap().to_str().unwrap();
+    eventually("health names the page", async || {
+        let output = kelda(node.node.address(), &["cluster", "health"]).await;
+        String::from_utf8(output.stdout)
+            .unwrap()
+            .contains(file)
+            .then_some(())
+    })
+    .await;
+    let said = kelda(node.node.address(), &["topic", "verify"])
+        .await
+        .stderr;
+    let command = format!(
+        "kelda topic trim {TOPIC} --partition 0 --before {}",
+        4 * SEGMENT
+    );
+    assert!(String::from_utf8(said).unwrap().contains(&command));
 
     fs::write(&page, content).unwrap();
     cold(channel, 0, end).await;
@@ -181,6 +200,7 @@ async fn retention_counts_both_tiers_and_deletes_whole_pages_while_the_store_is_
     uploaded(channel, 0, end).await;
     alter(channel, tiered()).await.unwrap();
     cold(channel, 0, end).await;
+    paged(&bucket, channel, 9).await;
 
     // The limit lies in the second segment of the second page.
     bucket.inject(&[Operation::Get], Fault::Freeze);
@@ -282,10 +302,7 @@ async fn a_move_copies_uploaded_records_only_while_the_store_is_down() {
     uploaded(&channel, 0, end).await;
     assert_reads(&channel, 0, 0..end).await;
 
-    until(&channel, "no put is under way", |_| {
-        !bucket.pages().is_empty()
-    })
-    .await;
+    paged(&bucket, &channel, 0).await;
     fs::rename(bucket.path(), aside.path().join("store")).unwrap();
     let (_, channel) = move_on(second).await;
     assert_reads(&channel, 0, SEGMENT..end).await;

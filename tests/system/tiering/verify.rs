@@ -26,6 +26,8 @@ async fn every_node_names_the_missing_records_until_they_are_back_or_trimmed() {
     produce(channel, 0, 0..RECORDS).await;
     cold(channel, 0, RECORDS).await;
     let segments = bucket.segments();
+    let has_pages = async || (bucket.pages().len() > 1).then_some(());
+    eventually("the first page is committed", has_pages).await;
     let report = verify(cluster[0].address(), 0).await;
     assert_eq!(report["segment_count"], segments.len());
 

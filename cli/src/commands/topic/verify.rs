@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::{
     client::ClientOptions,
     failure::{Exit, Failure},
-    output::{OutputOption, counted},
+    output::{OutputOption, counted, write_stderr},
 };
 
 /// Partitions that are verified at a time.
@@ -66,7 +66,16 @@ impl Verify {
         if all.missing.is_empty() {
             return Ok(());
         }
-        let advice = "the store lacks objects: put them back, or see Move or replace the store in docs/run/tiering.md";
+        let partitions = all
+            .missing
+            .chunk_by(|a, b| (&a.topic, a.partition) == (&b.topic, b.partition));
+        for last in partitions.filter_map(<[_]>::last) {
+            write_stderr(&format!(
+                "note: this gives the missing records up, and deletes all before them: kelda topic trim {} --partition {} --before {}",
+                last.topic, last.partition, last.end_offset
+            ));
+        }
+        let advice = "the store lacks objects: put them back, or let readers skip their records; trim only if `kelda doctor` says that records cannot leave the disk, and copy those that you need first";
         Err(Failure::new(Exit::Damaged, advice))
     }
 }

@@ -276,9 +276,7 @@ impl NodeStatus {
             TierState::Copy => v1::TierState::Copy,
         };
         let (mut upload_lag_ms, mut upload_error) = (0, None);
-        let slots = tiered()
-            .filter(|it| it.topic.config.tiered())
-            .flat_map(|it| it.slots());
+        let slots = tiered().flat_map(|it| it.slots());
         for log in slots.filter_map(|slot| slot.as_ref().ok()?.log().ok()) {
             let lag = upload_lag(log);
             if log.may_lead() {

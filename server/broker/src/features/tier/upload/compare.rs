@@ -76,9 +76,9 @@ async fn find_missing(log: &Log, from: Offset) -> Result<VerifyTierResponse, Fai
     }
     let (folder, mut missing, mut end) = (Folder::of(log)?, Vec::new(), from.0);
     let segments = match folder.segments_after(log, from).await {
-        Err(Failure::Missing(page_start, page_end)) => {
-            missing.push(page_start..page_end);
-            end = page_end;
+        Err(Failure::Missing { offsets, .. }) => {
+            end = offsets.end;
+            missing.push(offsets);
             Vec::new()
         }
         segments => segments?,
@@ -91,7 +91,7 @@ async fn find_missing(log: &Log, from: Offset) -> Result<VerifyTierResponse, Fai
             continue;
         }
         match upload_again(log, segment).boxed().await {
-            Err(Failure::Missing(..)) => missing.push(segment.start_offset..end),
+            Err(Failure::Missing { .. }) => missing.push(segment.start_offset..end),
             Err(failure) => return Err(failure),
             Ok(()) => {
                 (found.segment_count, found.repaired_count) = (found.segment_count + 1, 1);

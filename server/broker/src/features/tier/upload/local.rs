@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
 use kelda_consensus::PartitionView;
-use kelda_machine::topic_config::Effective;
+use kelda_machine::{partition::tier::is_page, topic_config::Effective};
 use kelda_proto::internal::v1::tier_command::{Action, Lost};
 use kelda_storage::{Search, Storage};
 use kelda_types::{NodeId, Offset};
@@ -160,6 +160,14 @@ pub(super) async fn apply_retention(log: &Log, inputs: Inputs) -> Result<(), Fai
     if let Some(bytes_max) = bytes_max {
         let search = Search::EndBytesAbove(view.end_bytes.saturating_sub(bytes_max));
         start = start.max(first_local_match(log, &view, search).await?.0);
+    }
+    // A replica can upload a missing segment again only if it has all of it.
+    let within = raft_group.tier_object_from(start);
+    if let Some(segment) = within.filter(|it| !is_page(it) && it.start_offset < start.0) {
+        start = Offset(match inputs.pressure {
+            Pressure::None => segment.start_offset,
+            Pressure::Tight | Pressure::Short => segment.end_offset,
+        });
     }
     raise(log, start).await?;
     log.uploads().checked = Some(Box::new(Checked {

@@ -1,6 +1,6 @@
 //! The objects of one partition in the store, and the commands that describe them.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use kelda_machine::partition::tier::{is_page, object_from};
@@ -22,9 +22,9 @@ pub(super) enum Failure {
     #[error("this node has not confirmed that its --tier is the store of the cluster")]
     Unverified,
     #[error(
-        "the store of this node lacks the object with the offsets from {0} to {1}, or has only a part of it: put it back, or copy the records that you need and then trim the partition to offset {1}"
+        "the store of this node lacks the object {name} in the cluster's folder, or has only a part of it: put it back; if it is lost, `kelda topic verify` names its topic and the command that gives it up"
     )]
-    Missing(u64, u64),
+    Missing { name: String, offsets: Range<u64> },
     #[error("the partition has as many objects as it can describe: lower its retention")]
     TooManyObjects,
     #[error(
@@ -94,14 +94,21 @@ impl Folder {
         Ok(self.store.put(&name, bytes).await?)
     }
 
+    /// The name lacks the cluster's id, which is a secret of nodes without keys.
+    pub(super) fn missing(&self, object: &TierObject) -> Failure {
+        let folder = self.name.split_once('/').unwrap_or_default().1;
+        Failure::Missing {
+            name: names::object(folder, object),
+            offsets: object.start_offset..object.end_offset,
+        }
+    }
+
     /// Fails unless the store has the object.
     pub(super) async fn check(self, object: TierObject) -> Result<(), Failure> {
         let name = names::object(&self.name, &object);
         match self.store.size(&name).await {
             Ok(bytes) if bytes == object.bytes => Ok(()),
-            Ok(_) | Err(StoreError::NotFound | StoreError::Archived) => {
-                Err(Failure::Missing(object.start_offset, object.end_offset))
-            }
+            Ok(_) | Err(StoreError::NotFound | StoreError::Archived) => Err(self.missing(&object)),
             Err(error) => Err(error.into()),
         }
     }
@@ -127,7 +134,7 @@ impl Folder {
 
     pub(super) async fn read_page(self, object: TierObject) -> Result<Vec<TierObject>, Failure> {
         let name = names::object(&self.name, &object);
-        let missing = Failure::Missing(object.start_offset, object.end_offset);
+        let missing = self.missing(&object);
         match self.store.get(&name, 0..object.bytes).await {
             Err(StoreError::NotFound | StoreError::Archived) => Err(missing),
             bytes => page::decode(&object, bytes?).map_err(|_| missing),

@@ -28,6 +28,8 @@ use crate::log::Log;
 
 /// Segments of a partition that are under way behind the oldest one.
 const SEGMENTS_AHEAD: usize = 7;
+/// The state describes the segments on the disk itself, up to as many as fill so many pages.
+const LOCAL_PAGES_MAX: usize = 16;
 /// Pause between two looks at a segment that fills. To watch the log would wake this thread for each append.
 const FILL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -141,8 +143,14 @@ fn page_segments(log: &Log) -> usize {
         .map_or(usize::MAX, |it| it.page_segments)
 }
 
+/// A page waits until its records have left the disk, since no replica could check or upload their segments after its loss.
 pub(super) fn is_page_due(log: &Log) -> bool {
-    log.raft_group.with_state(|it| it.unpaged_segments().len()) >= page_segments(log)
+    let (count, kept) = (page_segments(log), log.raft_group.view().keep_from.offset);
+    log.raft_group.with_state(|state| {
+        let segments = state.unpaged_segments();
+        let cold = segments.partition_point(|it| it.end_offset <= kept.0);
+        cold >= count || segments.len() / LOCAL_PAGES_MAX >= count
+    })
 }
 
 /// Replaces the oldest descriptions by pages, so that the state stays small.

@@ -39,7 +39,7 @@ pub(super) async fn verify(log: &Log, verified: &mut Offset, end: Offset) -> Res
         while let Some((segment, checked)) = checks.next().await {
             match checked? {
                 // The leader may have deleted it for a trim that this replica applies in a moment.
-                Err(Failure::Missing(..)) if has_missed_before(log) => {
+                Err(Failure::Missing { .. }) if has_missed_before(log) => {
                     upload_again(log, segment).boxed().await?;
                 }
                 checked => checked?,
@@ -60,9 +60,9 @@ fn has_missed_before(log: &Log) -> bool {
 /// Any replica may do so, since the same batches make the same object. So the description stays as it is.
 pub(super) async fn upload_again(log: &Log, segment: TierObject) -> Result<(), Failure> {
     let (start, end) = (Offset(segment.start_offset), Offset(segment.end_offset));
-    let missing = || Failure::Missing(start.0, end.0);
+    let missing = Folder::of(log)?.missing(&segment);
     if start < log.raft_group.view().keep_from.offset {
-        return Err(missing());
+        return Err(missing);
     }
     let _turn = log.tier().repairing.lock().await;
     if !log.tier().confirm_store().await {
@@ -72,7 +72,7 @@ pub(super) async fn upload_again(log: &Log, segment: TierObject) -> Result<(), F
     let cut = Cut::read(log, start..end, usize::MAX).await?;
     let (made, bytes) = cut.encode(segment.generation)?;
     if (made.end_offset, made.crc32c, made.bytes) != (end.0, segment.crc32c, segment.bytes) {
-        return Err(missing());
+        return Err(missing);
     }
     let put = folder.spawn(|it| it.put(segment, bytes)).await;
     // A trim may have overtaken the put.
