@@ -43,7 +43,7 @@ macro_rules! client_methods { ($macro:ident) => { $macro! {
         DeleteRecords: Unary delete_records, AuditedWrite, [Manage on topic]
             bounds(PARTITIONS[partitions])
             audit(topic, partitions);
-        VerifyTier: Unary verify_tier, Revocable, [Manage on topic];
+        VerifyTier: Unary verify_tier, AuditedRead, [Manage on topic] audit(topic, partition, start_offset);
     }
     TableService(REQUEST_BYTES_MAX) {
         GetKey: Unary get_key, Revocable, [Consume on topic];

@@ -1,8 +1,13 @@
 //! The comparison of the store with the committed objects, by command and by the scrub.
 
-use std::{fs, net::SocketAddr, time::Duration};
+use std::{
+    fs,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
 
-use kelda_proto::v1::TopicConfig;
+use futures::future::try_join_all;
+use kelda_proto::v1::{TopicConfig, VerifyTierRequest, topic_service_client::TopicServiceClient};
 use serde_json::{Value, json};
 use support::{TestNode, cluster::channel, wait::eventually};
 
@@ -81,4 +86,24 @@ async fn the_scrub_uploads_what_the_disk_still_has_and_reports_the_rest() {
     eventually("the segment is back", async || local.exists().then_some(())).await;
     fs::write(lost, content).unwrap();
     eventually("health is content again", || is_reported(false)).await;
+}
+
+#[tokio::test]
+async fn a_node_verifies_at_most_40_times_a_second() {
+    let bucket = Bucket::new();
+    let cluster = bucket.cluster(1).await;
+    let channel = &channel(cluster[0].address());
+    create(channel, 1, tiered()).await;
+    let start = Instant::now();
+    let calls = (0..40).map(async |_| {
+        let request = VerifyTierRequest {
+            topic: TOPIC.to_owned(),
+            ..Default::default()
+        };
+        TopicServiceClient::new(channel.clone())
+            .verify_tier(request)
+            .await
+    });
+    try_join_all(calls).await.unwrap();
+    assert!(start.elapsed() >= Duration::from_secs(1));
 }

@@ -392,9 +392,7 @@ async fn every_administrative_call_tells_the_audit_log_what_was_asked() {
             .iter()
             .any(|it| row.needs.starts_with(it));
         let has_fields = row.request.as_ref().is_some_and(|it| !it.is_empty());
-        let changes_nothing = ["/PreviewTrim", "/VerifyTier"]
-            .iter()
-            .any(|it| row.path.ends_with(it));
+        let changes_nothing = row.path.ends_with("/PreviewTrim");
         is_administrative && has_fields && !changes_nothing
     });
     for row in &rows {

@@ -34,7 +34,7 @@ use metered::Metered;
 use rate::Traffic;
 use tokio::{
     runtime::Handle,
-    sync::watch,
+    sync::{Semaphore, watch},
     task::JoinSet,
     time::{Instant, timeout},
 };
@@ -163,6 +163,8 @@ pub(crate) struct Tier {
     checks_spent: Mutex<Instant>,
     /// Held while a missing segment is in memory to be uploaded again.
     repairing: tokio::sync::Mutex<()>,
+    /// The turns of callers that compare a partition with the store.
+    comparing: Semaphore,
 }
 
 impl Tier {
@@ -198,6 +200,7 @@ impl Tier {
             requests: watch::Sender::default(),
             checks_spent: Mutex::new(Instant::now()),
             repairing: tokio::sync::Mutex::default(),
+            comparing: Semaphore::new(upload::compare::CALLS_AT_ONCE),
         }
     }
 

@@ -14,7 +14,7 @@ use kelda_types::{PartitionNumber, TopicId};
 use super::TopicAdmin;
 use crate::{
     Error, Proof, contract::offset, may, partition::Partition, route::LeaderCall,
-    tier::upload::compare::compare,
+    tier::upload::compare,
 };
 
 /// A call may upload a segment.
@@ -73,7 +73,7 @@ impl LeaderCall for VerifyTierRequest {
     }
 
     async fn local(&self, (): &(), partition: &Arc<Partition>) -> Result<Self::Response, Error> {
-        compare(partition.log()?, offset(self.start_offset))
+        compare::for_caller(partition.log()?, offset(self.start_offset))
             .boxed()
             .await
     }

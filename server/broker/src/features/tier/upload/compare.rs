@@ -1,6 +1,6 @@
 //! Compares the committed objects of a partition with a listing of the store, for an operator and for the scrub.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use futures::FutureExt as _;
 use kelda_machine::partition::{Partition, tier::Found};
@@ -9,6 +9,7 @@ use kelda_proto::{
     v1::{MissingRecords, VerifyTierResponse},
 };
 use kelda_types::Offset;
+use tokio::time::{sleep, timeout};
 
 use super::{
     objects::{Failure, Folder},
@@ -20,6 +21,21 @@ use crate::{
     log::Log,
     tier::{TierState, listing::Listing},
 };
+
+/// A store bills each request. So a node takes so many calls at a time, and each begins with a pause.
+pub(in crate::tier) const CALLS_AT_ONCE: usize = 4;
+const CALL_PAUSE: Duration = Duration::from_millis(100);
+const TURN_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// One [`compare`], in the turn of its caller.
+pub(crate) async fn for_caller(log: &Log, from: Offset) -> Result<VerifyTierResponse, Error> {
+    let turn = timeout(TURN_WAIT_MAX, log.tier().comparing.acquire()).await;
+    let _turn = turn.map_err(|_| Error::Overloaded {
+        limit: "verifications of the tier",
+    })?;
+    sleep(CALL_PAUSE).await;
+    compare(log, from).boxed().await
+}
 
 /// Compares all objects, if this node leads the partition.
 pub(crate) async fn scrub(log: &Log) {
@@ -41,7 +57,7 @@ pub(in crate::tier) fn missed(log: &Log) -> Option<Range<i64>> {
 }
 
 /// Compares the segments of one page, or all that no page has. It ends early after an upload.
-pub(crate) async fn compare(log: &Log, from: Offset) -> Result<VerifyTierResponse, Error> {
+async fn compare(log: &Log, from: Offset) -> Result<VerifyTierResponse, Error> {
     let log_start = log.raft_group.with_state(Partition::log_start);
     let found = match find_missing(log, from.max(log_start)).await {
         Ok(found) => found,
