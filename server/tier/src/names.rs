@@ -34,6 +34,11 @@ pub fn conflict(root: &str) -> String {
     format!("{root}/conflict")
 }
 
+/// This object has the number of a node's last start, so that the node notices its clone.
+pub fn incarnation(root: &str, marker: u64, node: u64) -> String {
+    format!("{root}/incarnation-{marker:016x}-{node}")
+}
+
 /// A node writes, reads and deletes this object to check the store.
 pub fn probe(root: &str, node: u64) -> String {
     format!("{root}/probe-{node}")

@@ -1,12 +1,21 @@
 //! Other histories in the store, and the adoption of a store.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, time::Duration};
 
-use kelda_proto::v1::TierState;
-use support::{TestNode, cluster::channel, wait::eventually};
+use kelda_proto::v1::{TierState, TopicConfig};
+use support::{
+    TestNode,
+    cluster::{Cluster, channel},
+    rot,
+    wait::eventually,
+};
+use tonic::Code;
 
 use crate::tiering::{
-    fixtures::{Bucket, assert_reads, cold, create, delete, kelda, produce, tiered, trim},
+    fixtures::{
+        Bucket, SEGMENT_BYTES, alter, assert_reads, cold, create, delete, fetch, kelda, produce,
+        retried, tiered, trim, uploaded,
+    },
     objects::{RECORDS, copy, fill, gone, name, plant_beside, probed},
 };
 
@@ -15,6 +24,27 @@ const ADOPT: [&str; 3] = ["cluster", "adopt-tier", "--yes"];
 async fn adopt(node: &TestNode) {
     let output = kelda(node.node.address(), &ADOPT).await;
     assert!(output.status.success(), "{output:?}");
+}
+
+async fn restart_on(cluster: &mut Cluster, at: usize, bucket: &Bucket) {
+    if cluster[at].runs() {
+        cluster[at].kill();
+    }
+    let arguments = &mut cluster[at].options.arguments;
+    arguments.retain(|it| !it.starts_with("--tier="));
+    arguments.push(format!("--tier={}", bucket.location()));
+    cluster[at].start();
+    cluster.ready().await;
+}
+
+/// Repeats a command at the first node until its output has these words.
+async fn says(cluster: &Cluster, arguments: &[&str], words: &str) {
+    eventually(words, async || {
+        let output = kelda(cluster[0].address(), arguments).await;
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        said.contains(words).then_some(())
+    })
+    .await;
 }
 
 /// Puts the content of a directory back into the files that it came from, as a disk snapshot does.
@@ -117,12 +147,7 @@ async fn an_empty_store_replaces_a_lost_one_once_no_node_has_that() {
     produce(first, 0, 0..RECORDS).await;
     cold(first, 0, RECORDS).await;
     for at in 0..3 {
-        cluster[at].kill();
-        let arguments = &mut cluster[at].options.arguments;
-        arguments.retain(|it| !it.starts_with("--tier="));
-        arguments.push(format!("--tier={}", empty.location()));
-        cluster[at].start();
-        cluster[at].ready(3).await;
+        restart_on(&mut cluster, at, &empty).await;
         let expected = if at < 2 {
             "other nodes have it"
         } else {
@@ -140,4 +165,122 @@ async fn an_empty_store_replaces_a_lost_one_once_no_node_has_that() {
     cold(first, 0, 2 * RECORDS).await;
     assert_reads(first, 0, RECORDS..2 * RECORDS).await;
     assert!(!empty.segments().is_empty());
+}
+
+#[tokio::test]
+async fn an_object_that_a_moved_store_lacks_is_no_damage_before_the_adoption() {
+    let (former, next) = (Bucket::new(), Bucket::new());
+    let mut cluster = former.cluster(1).await;
+    let channel = &channel(cluster[0].address());
+    create(channel, 1, tiered()).await;
+    produce(channel, 0, 0..RECORDS).await;
+    cold(channel, 0, RECORDS).await;
+    cluster[0].kill();
+    copy(former.path(), next.path());
+    let segments = next.segments();
+    let (lost, late) = (&segments[0], &segments[1]);
+    let content = fs::read(late).unwrap();
+    fs::remove_file(lost).unwrap();
+    fs::remove_file(late).unwrap();
+
+    restart_on(&mut cluster, 0, &next).await;
+    cold(channel, 0, RECORDS).await;
+    let start = name(late).start_offset.cast_signed();
+    for offset in [0, start] {
+        eventually("the reader must wait for the store", async || {
+            let status = fetch(channel, 0, offset).await.unwrap_err();
+            assert_ne!(status.code(), Code::DataLoss, "{status:?}");
+            status.message().contains("tiered storage").then_some(())
+        })
+        .await;
+    }
+    says(&cluster, &["doctor"], "the store has moved").await;
+    says(&cluster, &["topic", "verify"], "offsets 0 to").await;
+    fs::write(late, content).unwrap();
+    assert_reads(channel, 0, start..RECORDS).await;
+
+    says(&cluster, &ADOPT, "adopted").await;
+    let damaged = retried("the reader may skip", || fetch(channel, 0, 0)).await;
+    assert_eq!(rot::damaged_range(&damaged.unwrap_err()), 0..start);
+}
+
+#[tokio::test]
+async fn all_records_on_the_disk_reach_the_store_that_replaces_a_lost_one() {
+    let (lost, empty) = (Bucket::new(), Bucket::new());
+    let mut cluster = lost.cluster(1).await;
+    let channel = &channel(cluster[0].address());
+    // The limit lies within a segment, and that within a page.
+    let config = TopicConfig {
+        local_retention_ms: None,
+        local_retention_bytes: Some(SEGMENT_BYTES.cast_signed() * 9 / 2),
+        ..tiered()
+    };
+    create(channel, 1, config).await;
+    produce(channel, 0, 0..RECORDS).await;
+    uploaded(channel, 0, RECORDS).await;
+    let start = cold(channel, 0, RECORDS * 3 / 8)
+        .await
+        .tier
+        .unwrap()
+        .local_start_offset;
+
+    restart_on(&mut cluster, 0, &empty).await;
+    says(&cluster, &ADOPT, "adopted").await;
+    retried("all records become cold", || alter(channel, tiered()))
+        .await
+        .unwrap();
+    trim(channel, 0, start).await;
+    cold(channel, 0, RECORDS).await;
+    assert_reads(channel, 0, start..RECORDS).await;
+}
+
+#[tokio::test]
+async fn a_disk_snapshot_notices_an_original_that_has_restarted_and_uploaded_nothing() {
+    let (bucket, snapshot) = (Bucket::new(), tempfile::tempdir().unwrap());
+    let mut cluster = bucket.cluster(1).await;
+    let channel = &channel(cluster[0].address());
+    create(channel, 1, tiered()).await;
+    produce(channel, 0, 0..16).await;
+    cold(channel, 0, 16).await;
+    cluster[0].kill();
+    copy(cluster[0].directory(), snapshot.path());
+    restart_on(&mut cluster, 0, &bucket).await;
+    says(&cluster, &["doctor"], "can write, read and delete").await;
+    cluster[0].kill();
+    let objects = bucket.objects();
+
+    roll_back(snapshot.path(), cluster[0].directory());
+    restart_on(&mut cluster, 0, &bucket).await;
+    delete(channel).await;
+    // The pauses between these probes are longer than a deletion would take.
+    for _ in 0..4 {
+        says(&cluster, &["doctor"], "two clusters").await;
+    }
+    assert!(objects.iter().all(|it| it.exists()));
+    says(&cluster, &ADOPT, "adopted").await;
+    gone(&objects).await;
+}
+
+#[tokio::test]
+async fn an_idle_original_objects_to_the_start_of_its_clone_but_not_to_an_older_start() {
+    let bucket = Bucket::new();
+    let mut config = bucket.config(None);
+    config.tier.delete_delay = Duration::from_millis(600);
+    let node = TestNode::start(config).await;
+    fill(&node).await;
+    let segment = bucket.segments().remove(0);
+    let root = segment.ancestors().nth(3).unwrap();
+    let mut files = fs::read_dir(root).unwrap().map(|it| it.unwrap().path());
+    let file = files
+        .find(|it| it.to_str().unwrap().contains("/incarnation-"))
+        .unwrap();
+    let own = fs::read(&file).unwrap();
+
+    fs::write(&file, "0 7\n").unwrap();
+    let is_back = async || (fs::read(&file).unwrap() == own).then_some(());
+    eventually("the node writes its number again", is_back).await;
+    let conflict = root.join("conflict");
+    assert!(!conflict.exists());
+    fs::write(&file, format!("0 {}\n", 2_u64 << 32)).unwrap();
+    eventually("the node objects", async || conflict.exists().then_some(())).await;
 }

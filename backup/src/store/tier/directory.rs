@@ -112,6 +112,7 @@ impl Store for DirectoryTier {
     /// The roots of two volumes often have the same inode. The number of a device differs from node to node.
     fn identity(&self) -> BoxFuture<'_, Result<String, StoreError>> {
         self.run("open", &self.reads, |root| {
+            files::check_mounted(root, "")?;
             let folder = root.metadata()?;
             let created = folder.created().ok();
             let created = created.and_then(|it| it.duration_since(UNIX_EPOCH).ok());

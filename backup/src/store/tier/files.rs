@@ -192,7 +192,7 @@ pub(super) fn delete(root: &Path, names: &[String]) -> io::Result<()> {
 }
 
 /// A mount point without its mount looks like an empty store. But a cluster's folder has the marker before it has any topic.
-fn check_mounted(root: &Path, name: &str) -> io::Result<()> {
+pub(super) fn check_mounted(root: &Path, name: &str) -> io::Result<()> {
     if name.starts_with('/') || name.split('/').any(|it| it == "..") {
         return Err(io::Error::other("the name leads out of the directory"));
     }

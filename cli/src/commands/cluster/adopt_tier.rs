@@ -17,8 +17,9 @@ const QUESTION: &str = "This cluster will delete objects in its --tier. No other
 
 /// Let this cluster alone use the store in the nodes' --tier; asks first
 ///
-/// Use it after a recovery, for a copy of a cluster, or to replace a lost bucket. The cluster then uploads and deletes there, so no
-/// other cluster may still use the objects. `kelda topic verify` lists the records that the store lacks.
+/// Use it after a recovery, for a copy of a cluster, at the end of a move of the store, or to replace a lost one. The cluster then
+/// uploads and deletes there, so no other cluster may still use the objects. `kelda topic verify` lists the records that the
+/// store lacks, which then count as damaged.
 #[derive(Debug, Args)]
 pub(crate) struct AdoptTier {
     /// Do not ask for confirmation; a script must give it
@@ -36,7 +37,7 @@ impl AdoptTier {
             return Err(Failure::failed("nothing was changed"));
         }
         match client.cluster().adopt_tier().await?.tier {
-            Some(tier) if tier.state() == TierState::Ok => {
+            Some(tier) if tier.state() == TierState::Ok && tier.problem.is_empty() => {
                 write_line(&format!("adopted {}", printable(&tier.location)))
             }
             Some(tier) => Err(Failure::failed(tier.problem)),

@@ -96,6 +96,8 @@ pub(crate) fn store_problem(status: &TierStatus) -> Option<String> {
             "records cannot leave the disk: {}",
             status.upload_error
         ))
+    } else if !status.problem.is_empty() {
+        Some(status.problem.clone())
     } else {
         let lag_ms = status.upload_lag_ms;
         (lag_ms > LAG_MS_MAX).then(|| format!("uploads are {} behind", in_seconds(lag_ms)))

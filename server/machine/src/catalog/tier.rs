@@ -84,11 +84,22 @@ impl Catalog {
                 deleters: Vec::new(),
                 ..self.tier().clone()
             });
+            self.change_tier(forget_stores);
         }
+        let known = self.tier_node(id).copied().unwrap_or_default();
+        let sees_marker = report.marker != 0 && report.marker == self.tier.marker;
+        let store = if sees_marker { report.store } else { 0 };
+        let has_moved = self.tier.is_pinned && self.is_other_store(known.store, store);
         let node = TierNode {
             id: id.0,
             origin: report.origin,
-            sees_marker: report.marker != 0 && report.marker == self.tier.marker,
+            sees_marker,
+            store: if store == 0 { known.store } else { store },
+            // A late report must not take back a number that the node has written to the store.
+            incarnation: match report.incarnation >> 32 > known.incarnation >> 32 {
+                true => report.incarnation,
+                false => known.incarnation,
+            },
             is_copy: match self.tier_node(id) {
                 // The first upload under a new marker requires a folder without objects.
                 _ if is_new => false,
@@ -98,12 +109,23 @@ impl Catalog {
             },
         };
         // A new marker changes the node too, since no node saw the old one.
-        Ok(self.change_tier(
-            |tier| match tier.nodes.iter_mut().find(|it| it.id == node.id) {
+        Ok(self.change_tier(|tier| {
+            tier.is_moving |= has_moved;
+            match tier.nodes.iter_mut().find(|it| it.id == node.id) {
                 Some(known) => *known = node,
                 None => tier.nodes.push(node),
-            },
-        ))
+            }
+        }))
+    }
+
+    /// Nodes may reach one store by different paths. So only the first report of a node is compared with those of the others.
+    fn is_other_store(&self, former: u64, store: u64) -> bool {
+        let stores = || self.tier.nodes.iter().map(|it| it.store);
+        match (former, store) {
+            (_, 0) => false,
+            (0, _) => stores().any(|it| it != 0) && stores().all(|it| it != store),
+            _ => former != store,
+        }
     }
 
     pub(super) fn pin_tier(&mut self, marker: u64) -> Change {
@@ -126,7 +148,10 @@ impl Catalog {
         let by_clock = u32::try_from(time_ms / 1000).unwrap_or(0);
         self.change_tier(|tier| {
             tier.inherited_count = tier.inherited_count.saturating_add(1).max(by_clock);
-            tier.marker = adopt.marker;
+            (tier.marker, tier.is_moving) = (adopt.marker, false);
+            if adopt.marker != adopt.former_marker {
+                forget_stores(tier);
+            }
             for node in &mut tier.nodes {
                 node.is_copy = false;
                 node.sees_marker &= adopt.marker == adopt.former_marker;
@@ -158,6 +183,14 @@ impl Catalog {
         }
         self.tier = Arc::new(tier);
         Change::TierChanged
+    }
+}
+
+/// A store with a new marker is no copy of the former one.
+fn forget_stores(tier: &mut CatalogTier) {
+    tier.is_moving = false;
+    for node in &mut tier.nodes {
+        node.store = 0;
     }
 }
 

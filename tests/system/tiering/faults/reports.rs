@@ -273,5 +273,6 @@ async fn a_gib_takes_at_most_400_gets_and_an_idle_node_makes_no_request() {
     assert_reads_sized(channel, 0, 0..END, BYTES).await;
     let per_gib = ((bucket.count(Operation::Get) - before) << 30) / (END as u64 * BYTES as u64);
     assert!((1..=400).contains(&per_gib), "{per_gib} gets for a GiB");
+    // With a delay of deletions, the node would still read one small object to notice a clone.
     unchanged("the requests end", || Some(bucket.requests())).await;
 }

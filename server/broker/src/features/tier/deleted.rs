@@ -143,6 +143,7 @@ mod tests {
             node: 1,
             origin: 1,
             marker: 7,
+            ..ReportTier::default()
         });
         let mut creation = create(on(1));
         if let Command::CreateTopic(it) = &mut creation {

@@ -93,7 +93,7 @@ async fn report_lost_access(tier: &Tier, raft_groups: &Groups) {
                     let report = ReportTier {
                         node: known.id,
                         origin: known.origin,
-                        marker: 0,
+                        ..ReportTier::default()
                     };
                     if tier.commit(Command::ReportTier(report)).await {
                         // The store may have returned meanwhile.
@@ -162,7 +162,7 @@ fn correction(tier: &Tier, catalog: &Catalog) -> Option<ReportTier> {
     (known.sees_marker && tier.config.is_none()).then_some(ReportTier {
         node: known.id,
         origin: known.origin,
-        marker: 0,
+        ..ReportTier::default()
     })
 }
 

@@ -90,9 +90,7 @@ impl Reach {
                 partition = log.number.0,
                 "the store has objects that another cluster has written, so none is deleted: run kelda doctor"
             );
-            tier.put_note(names::conflict(&known.root), CONFLICT_TEXT)
-                .await?;
-            tier.request_probe();
+            tier.put_conflict().await?;
         }
         Ok(true)
     }
@@ -164,8 +162,16 @@ impl Tier {
         self.has(name).await
     }
 
+    pub(super) async fn put_conflict(&self) -> Result<(), StoreError> {
+        let name = names::conflict(&self.catalog.view().tier().root);
+        self.put_note(name, CONFLICT_TEXT).await?;
+        self.request_probe();
+        Ok(())
+    }
+
     /// Must come before each deletion of records, since the other cluster may have found the conflict.
     pub(super) async fn check_no_conflict(&self) -> Result<(), StoreError> {
+        self.wait_for_objection().await?;
         if self.has_conflict().await? {
             self.request_probe();
             let text = "another cluster has written to the same folder of the store";

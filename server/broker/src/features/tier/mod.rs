@@ -2,13 +2,14 @@
 //!
 //! [`Tier`] holds this node's store, and `probe.rs` finds out whether that is the cluster's. `upload/` writes the objects and
 //! `cold/` reads them, both within `rate.rs`. `sweep.rs` deletes those of a partition, and `deleted.rs` those of a deleted topic,
-//! unless `history.rs` has found another cluster in the same folder.
+//! unless `history.rs` or `incarnation.rs` has found another cluster in the same folder.
 
 mod adopt;
 pub(crate) mod cold;
 mod deleted;
 pub(crate) mod hand_over;
 mod history;
+mod incarnation;
 mod listing;
 mod metered;
 mod probe;
@@ -26,7 +27,7 @@ use std::{
 use bytes::Bytes;
 use futures::FutureExt as _;
 use kelda_consensus::CatalogGroup;
-use kelda_machine::recovery::recoveries_before;
+use kelda_machine::{protocol::FOURTH, recovery::recoveries_before};
 use kelda_proto::internal::v1::catalog_command::Command;
 use kelda_tier::{Store, StoreError, names};
 use kelda_types::{NodeId, PartitionNumber, TopicId};
@@ -141,6 +142,8 @@ pub(crate) struct Probed {
     status: TierStatus,
     /// The marker that the store had at its last answer; 0: none.
     marker: u64,
+    /// As `TierNode::store`.
+    store: u64,
     /// [`Tier::requests`] when the last probe began.
     requests: u64,
     /// When the last probe ended, if it was too slow for a caller.
@@ -165,6 +168,8 @@ pub(crate) struct Tier {
     repairing: tokio::sync::Mutex<()>,
     /// The turns of callers that compare a partition with the store.
     comparing: Semaphore,
+    /// When this process has written its incarnation to the store.
+    announced: tokio::sync::Mutex<Option<Instant>>,
 }
 
 impl Tier {
@@ -201,6 +206,7 @@ impl Tier {
             checks_spent: Mutex::new(Instant::now()),
             repairing: tokio::sync::Mutex::default(),
             comparing: Semaphore::new(upload::compare::CALLS_AT_ONCE),
+            announced: tokio::sync::Mutex::default(),
         }
     }
 
@@ -242,6 +248,15 @@ impl Tier {
             self.request_probe();
         }
         found.is_ok_and(|marker| marker != 0)
+    }
+
+    /// Whether the cluster has used another store too, which may have an object that this one lacks.
+    fn may_be_moving(&self) -> bool {
+        let (catalog, store) = (self.catalog.view(), self.probed.borrow().store);
+        let is_reported = catalog
+            .tier_node(self.node)
+            .is_some_and(|it| it.store == store);
+        catalog.tier().is_moving || catalog.protocol() >= FOURTH && !is_reported
     }
 
     /// `None` if this node's catalog knows of no objects of the log.
@@ -417,6 +432,10 @@ pub(crate) fn spawn_tasks(
     };
     let probing = probe::run(tier(), directory.clone(), Arc::clone(&resources.metrics));
     tasks.spawn_on(probing.boxed(), background);
+    // Without a delay, a clone would delete before any check.
+    if !delay.is_zero() {
+        tasks.spawn_on(incarnation::run(tier(), delay).boxed(), background);
+    }
     let sweeping = sweep::run(tier(), directory.clone(), raft_groups(), (interval, delay));
     tasks.spawn_on(sweeping.boxed(), background);
     tasks.spawn_on(

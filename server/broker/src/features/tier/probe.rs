@@ -6,7 +6,11 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use kelda_machine::{catalog::Catalog, protocol::THIRD};
+use crc_fast::{CrcAlgorithm, checksum};
+use kelda_machine::{
+    catalog::Catalog,
+    protocol::{FOURTH, THIRD},
+};
 use kelda_proto::internal::v1::catalog_command::{Command, ReportTier};
 use kelda_telemetry::{Metrics, clock};
 use kelda_tier::{Store, StoreError, names};
@@ -29,6 +33,7 @@ const WITNESSES_MAX: usize = 32;
 
 const OWNER_TEXT: &[u8] =
     b"While this object exists, a copy of the Kelda cluster deletes nothing here.\n";
+const MOVING_TEXT: &str = "the store has moved, so readers wait for the objects that it lacks: give all nodes the new --tier, copy objects from the former store until `kelda topic verify` misses none, and then run `kelda cluster adopt-tier`";
 
 /// The texts never have the cluster's id, which is a secret of nodes without keys.
 struct Problem(TierState, String);
@@ -84,13 +89,14 @@ pub(crate) async fn run(
 }
 
 /// The facts of the catalog on which the result of a probe depends.
-fn facts(catalog: &Catalog) -> (u64, u32, usize, [bool; 3]) {
+fn facts(catalog: &Catalog) -> (u64, [u32; 2], usize, [bool; 3]) {
     let is_seen = catalog.tier().nodes.iter().any(|it| it.sees_marker);
-    let flags = [catalog.protocol() >= THIRD, is_seen, catalog.may_be_copy()];
+    let flags = [catalog.tier().is_moving, is_seen, catalog.may_be_copy()];
     // If one node has lost the marker, all may have, and then no leader should hand over.
     let lacking = catalog.tier().nodes.iter().filter(|it| !it.sees_marker);
     let tier = catalog.tier();
-    (tier.marker, tier.inherited_count, lacking.count(), flags)
+    let numbers = [tier.inherited_count, catalog.protocol()];
+    (tier.marker, numbers, lacking.count(), flags)
 }
 
 fn publish(tier: &Tier, request: u64, start: Instant, state: TierState, problem: String) {
@@ -123,6 +129,8 @@ async fn probe(
     // This comes first, since reads need neither the right to write nor a majority of the catalog.
     let mut marker = tier.find_marker().await?;
     tier.probed.send_modify(|probed| probed.marker = marker);
+    let store = identify(tier).await?;
+    tier.probed.send_modify(|probed| probed.store = store);
     let backups = tier.with_store(|store| async move { store.find_backups().await });
     if let Some(backups) = backups.await? {
         let text = format!(
@@ -175,7 +183,20 @@ async fn probe(
         let text = "the store has objects of another cluster with the same id, such as a copy of this one: give --tier a prefix of its own";
         return Err(Problem(TierState::OtherStore, text.to_owned()));
     }
-    check_owner(tier, root, marker).await
+    // The check before a deletion repeats it after a failure.
+    let _ = tier.announce().await;
+    check_owner(tier, root, marker).await?;
+    match tier.catalog.view().tier().is_moving {
+        true => Err(Problem(TierState::Ok, MOVING_TEXT.to_owned())),
+        false => Ok(()),
+    }
+}
+
+/// A copy of the store has its marker, but not this number.
+async fn identify(tier: &Tier) -> Result<u64, StoreError> {
+    let identity = tier.with_store(|store| async move { store.identity().await });
+    let text = format!("{} {}", identity.await?, tier.status().location);
+    Ok(checksum(CrcAlgorithm::Crc64Nvme, text.as_bytes()).max(1))
 }
 
 /// Whether this node's replicas have objects, and the store has the newest one of each.
@@ -254,7 +275,7 @@ async fn propose_marker(
     let name = marker_name(root, marker);
     tier.put_note(names::owner(root), OWNER_TEXT).await?;
     tier.put_marker(root, marker).await?;
-    commit(tier, report_of(tier, marker)).await?;
+    commit(tier, Command::ReportTier(report_of(tier, marker))).await?;
     *proposal = None;
     if tier.catalog.view().tier().marker != marker {
         tier.with_store(|store| async move { store.delete(&[name]).await })
@@ -288,18 +309,29 @@ async fn check_owner(tier: &Tier, root: &str, marker: u64) -> Result<(), Problem
 
 async fn report(tier: &Tier, marker: u64) -> Result<(), Problem> {
     let known = tier.catalog.view().tier_node(tier.node).copied();
-    if known.is_some_and(|it| it.origin == tier.origin && it.sees_marker == (marker != 0)) {
+    let report = report_of(tier, marker);
+    if known.is_some_and(|it| {
+        (it.origin, it.sees_marker) == (tier.origin, marker != 0)
+            && [0, it.store].contains(&report.store)
+    }) {
         return Ok(());
     }
-    commit(tier, report_of(tier, marker)).await
+    commit(tier, Command::ReportTier(report)).await
 }
 
-fn report_of(tier: &Tier, marker: u64) -> Command {
-    Command::ReportTier(ReportTier {
+pub(super) fn report_of(tier: &Tier, marker: u64) -> ReportTier {
+    let has_store = marker != 0 && tier.catalog.view().protocol() >= FOURTH;
+    ReportTier {
         node: tier.node.0,
         origin: tier.origin,
         marker,
-    })
+        store: if has_store {
+            tier.probed.borrow().store
+        } else {
+            0
+        },
+        incarnation: 0,
+    }
 }
 
 async fn commit(tier: &Tier, command: Command) -> Result<(), Problem> {

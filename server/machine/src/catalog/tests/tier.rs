@@ -11,6 +11,7 @@ fn report(node: u64, origin: u64, marker: u64) -> Command {
         node,
         origin,
         marker,
+        ..ReportTier::default()
     })
 }
 
@@ -187,4 +188,67 @@ fn an_adoption_ends_a_copy_and_replaces_a_marker_only_once() {
     let tier = catalog.tier();
     assert_eq!((tier.marker, tier.inherited_count), (8, 2));
     assert!(tier.nodes.iter().all(|it| !it.sees_marker));
+}
+
+fn at_store(node: u64, marker: u64, store: u64, incarnation: u64) -> Command {
+    Command::ReportTier(ReportTier {
+        node,
+        origin: node,
+        marker,
+        store,
+        incarnation,
+    })
+}
+
+fn pinned_in_fourth() -> Catalog {
+    let mut catalog = tiered();
+    run(&mut catalog, (1..=3).map(|id| knows(id, FOURTH)));
+    run(&mut catalog, [raise(FOURTH), Command::PinTier(7)]);
+    catalog
+}
+
+#[test]
+fn a_store_moves_from_the_first_report_of_a_copy_until_an_adoption() {
+    let adopt = |marker| {
+        Command::AdoptTier(AdoptTier {
+            former_marker: 7,
+            marker,
+        })
+    };
+    let mut catalog = pinned_in_fourth();
+    for (command, is_moving) in [
+        (at_store(1, 7, 10, 0), false),
+        (at_store(2, 7, 10, 0), false),
+        // A mistyped location has no marker.
+        (at_store(1, 0, 11, 0), false),
+        (at_store(1, 7, 10, 0), false),
+        (at_store(1, 7, 12, 0), true),
+        (at_store(2, 7, 12, 0), true),
+        (adopt(7), false),
+        (at_store(2, 7, 0, 0), false),
+        (at_store(3, 7, 13, 0), true),
+        (adopt(7), false),
+        (at_store(3, 7, 13, 0), false),
+        (adopt(8), false),
+        (at_store(1, 8, 14, 0), false),
+        (at_store(2, 8, 14, 0), false),
+    ] {
+        run(&mut catalog, [command.clone()]);
+        assert_eq!(catalog.tier().is_moving, is_moving, "{command:?}");
+    }
+}
+
+#[test]
+fn only_the_first_report_of_a_later_start_changes_an_incarnation() {
+    let (mut catalog, first, second) = (pinned_in_fourth(), (1 << 32) | 5, (2 << 32) | 1);
+    for (reported, kept) in [
+        (first, first),
+        (first + 1, first),
+        (0, first),
+        (second, second),
+        (first, second),
+    ] {
+        run(&mut catalog, [at_store(1, 7, 0, reported)]);
+        assert_eq!(catalog.tier_node(NodeId(1)).unwrap().incarnation, kept);
+    }
 }

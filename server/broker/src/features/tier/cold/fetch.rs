@@ -142,6 +142,12 @@ impl Fetch {
             Ok(partly) => partly.ok_or(Damage::Changed),
             Err(damage) => Err(damage),
         };
+        if !matches!(damage, Err(Damage::Archived)) && self.tier.may_be_moving() {
+            let name = self.name.as_deref().unwrap_or_default();
+            let advice =
+                "copy it from the other store, or run `kelda cluster adopt-tier` if it is lost";
+            return Err(self.outage(&format!("the store moves, and lacks {name}: {advice}")));
+        }
         if self.may_warn() {
             tracing::warn!(
                 object = self.name.as_deref(),
