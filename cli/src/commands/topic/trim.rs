@@ -20,6 +20,8 @@ use crate::{
 
 /// Delete a topic's oldest records, also those that a consumer group has not processed; try it with --dry-run first
 ///
+/// A table loses each key whose newest record is trimmed, without a tombstone.
+///
 /// JSON: an array of objects with partition, log_start_offset, end_offset. With --dry-run: an object with that array as
 /// partitions, and losses [{group, records, waiting_records}].
 #[derive(Debug, Args)]
@@ -65,6 +67,7 @@ impl Trim {
         };
         let has_holes = note_holes(&client, &self.name).await;
         let deletion = deletion(&self.name, &found, has_holes);
+        self.warn_of_keys(&client, &found).await;
         if self.dry_run {
             let losses = client.groups().preview_trim(preview).await?;
             return self.show_trial(&found, &deletion, &losses);
@@ -97,6 +100,20 @@ impl Trim {
             })
             .collect();
         self.output.output.print(&trimmed, |trimmed| table(trimmed))
+    }
+
+    async fn warn_of_keys(&self, client: &Client, found: &[PartitionOffset]) {
+        // A trim is the way out of a full disk, so it goes on without the answer.
+        let topic = client.topics().get(&self.name).await.unwrap_or_default();
+        let is_table = topic
+            .config
+            .is_some_and(|it| it.compact() || it.key_index());
+        if is_table && found.iter().any(|it| it.offset > it.log_start_offset) {
+            write_stderr(&format!(
+                "warning: topic {} is a table, and loses each live key whose newest record is trimmed: kelda topic compact frees space and keeps them",
+                self.name
+            ));
+        }
     }
 
     fn show_trial(

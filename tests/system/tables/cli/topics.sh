@@ -24,6 +24,8 @@ kelda consume t --from 50 --max 1
 kelda topic trim t --before 50 --dry-run 2>&1 | grep -e compaction -e 'would delete'
 #> note: the counts for topic t may include records that compaction has removed
 #> would delete the records at 50 of 203 offsets in 1 partition of topic t
+kelda topic trim t --before 50 --dry-run 2>&1 | grep -o 'warning.*trimmed'
+#> warning: topic t is a table, and loses each live key whose newest record is trimmed
 kelda topic alter t --compact=false >/dev/null
 records t
 #> 5
