@@ -66,7 +66,11 @@ pub(crate) async fn admin_call(client: &Client, request: Request) -> Answer {
     let (topics, topic, topic_id) = (client.topics(), request.topic, None);
     if request.op == "compact_topic" {
         topics
-            .compact(CompactTopicRequest { topic, topic_id })
+            .compact(CompactTopicRequest {
+                topic,
+                topic_id,
+                accept_loss: false,
+            })
             .await?;
         return Ok(json!({}));
     }

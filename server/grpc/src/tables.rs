@@ -210,9 +210,13 @@ impl TableService for TableApi {
     }
 
     async fn compact_topic(&self, (proof, request): Call<CompactTopic>) -> Reply<CompactTopic> {
-        let v1::CompactTopicRequest { topic, topic_id } = request.get_ref();
+        let v1::CompactTopicRequest {
+            topic,
+            topic_id,
+            accept_loss,
+        } = request.get_ref();
         let room = List::of(&request, self.partition_count(topic)).await;
-        room.made(self.tables.compact(&proof, *topic_id).await)
+        room.made(self.tables.compact(&proof, *topic_id, *accept_loss).await)
     }
 
     async fn describe_table(&self, (proof, request): Call<DescribeTable>) -> Reply<DescribeTable> {

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kelda_proto::internal::v1::{PartitionState, RecentAppend, SessionStamp, SessionState};
+use kelda_proto::internal::v1::{
+    PartitionState, RecentAppend, SessionStamp, SessionState, session_state::Refusal,
+};
 use kelda_proto::limits::{PARTITION_SESSIONS_MAX, SESSION_RECENT_MAX};
 use kelda_types::COUNTER_MAX;
 
@@ -125,6 +127,7 @@ impl Sessions {
             },
             first_sequence: None,
             has_forecasts: before.has_forecasts,
+            refusal: before.refusal,
         };
         let mut begins = stamp.sequence == 0;
         if stamp.records.is_some() {
@@ -142,7 +145,51 @@ impl Sessions {
             session.recent.remove(0);
         }
         session.recent.push(append);
+        self.insert_with_room(id, session)
+    }
 
+    /// Whether an append was refused for this condition. A writer of keys has given up all writes before a refused one, too.
+    pub(super) fn was_refused(&self, stamp: &SessionStamp, condition: i64) -> bool {
+        let refusal = self.get(&stamp.id).and_then(|it| it.refusal);
+        refusal.is_some_and(|it| {
+            (it.epoch, it.sequence, it.condition) == (stamp.epoch, stamp.sequence, condition)
+                || condition < 0 && stamp.epoch < it.epoch
+        })
+    }
+
+    /// Remembers the refusal of an append that [`Sessions::check`] called the next. Returns the session forgotten for it.
+    pub(super) fn refuse(
+        &mut self,
+        stamp: &SessionStamp,
+        condition: i64,
+        active_ms: i64,
+    ) -> Option<Arc<str>> {
+        // A refusal neither takes a sequence nor fences an epoch.
+        let unused = || SessionState {
+            epoch: stamp.epoch.min(0),
+            last_sequence: -1,
+            owner: stamp.owner,
+            ..SessionState::default()
+        };
+        let (id, mut session) = self
+            .remove(&stamp.id)
+            .unwrap_or_else(|| (stamp.id.as_str().into(), unused()));
+        let (epoch, sequence) = (stamp.epoch, stamp.sequence);
+        if session
+            .refusal
+            .is_none_or(|it| (it.epoch, it.sequence) <= (epoch, sequence))
+        {
+            session.refusal = Some(Refusal {
+                epoch,
+                sequence,
+                condition,
+            });
+        }
+        session.active_ms = active_ms;
+        self.insert_with_room(id, session)
+    }
+
+    fn insert_with_room(&mut self, id: Arc<str>, session: SessionState) -> Option<Arc<str>> {
         // Evicts before it inserts, so that the new session is never the one that is evicted.
         let forgotten = (self.by_id.len() >= PARTITION_SESSIONS_MAX)
             .then(|| self.forget_most_idle())
@@ -235,11 +282,17 @@ fn next_is(
 /// Checks a stored session against the state of its partition.
 fn check(state: &PartitionState, session: &SessionState) -> Result<(), Invalid> {
     let recent = &session.recent;
-    ensure(!recent.is_empty(), "session without recent appends")?;
     ensure(
         (0..=state.active_ms).contains(&session.active_ms),
         "active time of a session does not fit",
     )?;
+    if recent.is_empty() {
+        let is_unused = session.last_sequence == -1 && session.first_sequence.is_none();
+        return ensure(
+            is_unused && session.refusal.is_some(),
+            "session without recent appends",
+        );
+    }
     ensure(
         session.last_sequence >= 0 && recent.len() <= SESSION_RECENT_MAX,
         "sequences of a session do not fit",

@@ -54,7 +54,7 @@ pub(crate) async fn compact(world: Arc<World>, life: Arc<Life>, partition: Parti
             let start = StartPass {
                 number: state.pass_count + 1,
                 end_offset: end.into(),
-                tombstones_before: 0,
+                ..Default::default()
             };
             commit(&partition, Command::StartPass(start), Vec::new()).await;
         }

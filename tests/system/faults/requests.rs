@@ -126,7 +126,7 @@ fn about_tables(call: &str) -> Vec<u8> {
         }),
         "CompactTopic" | "DescribeTable" => framed(&v1::CompactTopicRequest {
             topic,
-            topic_id: None,
+            ..Default::default()
         }),
         // All others begin with these two fields.
         _ => framed(&v1::GetKeyRequest {

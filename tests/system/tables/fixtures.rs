@@ -78,9 +78,24 @@ pub(crate) async fn describe(channel: &Channel) -> Result<Vec<TablePartition>, S
 
 /// Runs a pass, and waits for its end.
 pub(crate) async fn compact(channel: &Channel) -> Vec<TablePartition> {
+    run_pass(channel, false).await
+}
+
+/// The same for a pass that accepts a loss. It also waits for the key index.
+pub(crate) async fn accept_loss(channel: &Channel) {
+    run_pass(channel, true).await;
+    eventually("the loss is gone", || async {
+        let partitions = describe(channel).await.ok();
+        partitions.filter(|all| all.iter().all(|it| !it.has_lost_records))
+    })
+    .await;
+}
+
+async fn run_pass(channel: &Channel, accept_loss: bool) -> Vec<TablePartition> {
     let request = v1::CompactTopicRequest {
         topic: TOPIC.into(),
-        topic_id: None,
+        accept_loss,
+        ..Default::default()
     };
     tables(channel).compact_topic(request).await.unwrap();
     eventually("the pass ends", || async {

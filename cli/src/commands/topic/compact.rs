@@ -18,6 +18,8 @@ const FIRST_NOTE_AFTER: Duration = Duration::from_secs(1);
 const NOTE_INTERVAL: Duration = Duration::from_secs(5);
 /// How many times it asks again for partitions whose new leaders have forgotten the request.
 const REPEATS_MAX: usize = 10;
+/// How long a key index may take to notice that a pass has removed a loss.
+const INDEX_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Compact a topic now, and wait for the end; the topic must have --compact
 ///
@@ -31,6 +33,10 @@ const REPEATS_MAX: usize = 10;
 pub(crate) struct Compact {
     /// Name of the topic
     name: String,
+    /// Give up lost and damaged records for good, so that all readers pass them. Each key keeps its newest remaining value, which
+    /// may be an older one. A topic with --key-index needs no --compact for this
+    #[arg(long)]
+    accept_loss: bool,
     /// Fail if the topic has another id: it was deleted and created again
     #[arg(long, value_name = "ID")]
     topic_id: Option<u64>,
@@ -44,6 +50,9 @@ impl Compact {
         let (client, name) = (options.connect().await?, &self.name);
         let first = self.request(&client, self.topic_id).await?;
         let partitions = self.finish(&client, &first).await?;
+        if self.accept_loss {
+            return self.report_acceptance(&client, &first, partitions).await;
+        }
         table::warn(name, &partitions);
         let holds = table::holds(name, &partitions);
         let is_fine =
@@ -61,13 +70,49 @@ impl Compact {
         })
     }
 
+    async fn report_acceptance(
+        &self,
+        client: &Client,
+        first: &CompactTopicResponse,
+        mut partitions: Vec<TablePartition>,
+    ) -> Result<(), Failure> {
+        let (name, deadline) = (&self.name, Instant::now() + INDEX_TIMEOUT);
+        while partitions.iter().any(|it| it.has_lost_records) && Instant::now() < deadline {
+            sleep(POLL_PAUSE).await;
+            partitions = table::describe(client, name, Some(first.topic_id)).await?;
+        }
+        let has_failed = |it: &TablePartition| {
+            matches!(
+                it.hold(),
+                CompactionHold::Disk | CompactionHold::Restore | CompactionHold::Failure
+            )
+        };
+        let is_done = |(now, then): (&TablePartition, &TablePartition)| {
+            !now.has_lost_records && !has_failed(now) && now.compacted_offset >= then.end_offset
+        };
+        if !partitions.iter().zip(&first.partitions).all(is_done) {
+            let mut lines = table::holds(name, &partitions);
+            lines.push(format!(
+                "the loss in topic {name} is not accepted yet: run the command again, once all nodes have this release"
+            ));
+            return Err(Failure::failed(lines.join("\n")));
+        }
+        self.output.output.print(&table::json(&partitions), |_| {
+            format!("accepted any loss in topic {name}: each key has its newest remaining value")
+        })
+    }
+
     async fn request(
         &self,
         client: &Client,
         topic_id: Option<u64>,
     ) -> Result<CompactTopicResponse, Failure> {
         let topic = self.name.clone();
-        let request = CompactTopicRequest { topic, topic_id };
+        let request = CompactTopicRequest {
+            topic,
+            topic_id,
+            accept_loss: self.accept_loss,
+        };
         Ok(Box::pin(client.topics().compact(request)).await?)
     }
 

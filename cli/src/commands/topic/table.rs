@@ -140,7 +140,9 @@ fn cause(topic: &str, hold: CompactionHold) -> String {
         CompactionHold::Age => "since the next records are younger than --compact-after",
         CompactionHold::Disk => "since a disk has no room for the copy that it writes: free space",
         CompactionHold::Restore => &format!("after a restore: run kelda topic release {topic}"),
-        CompactionHold::Failure => "after a failure, and is retried: see the log of the leader",
+        CompactionHold::Failure => {
+            "after a failure, and is retried: see the log of the leader, and for damaged records kelda topic compact --accept-loss"
+        }
         CompactionHold::Unspecified => "for a cause that only a newer kelda knows",
     };
     cause.to_owned()
@@ -158,7 +160,7 @@ pub(super) fn warn(topic: &str, partitions: &[TablePartition]) {
     let lost = partitions.iter().filter(|it| it.has_lost_records).count();
     if lost > 0 {
         write_stderr(&format!(
-            "warning: topic {topic} has lost records in {}, so a key may have an older value than was written",
+            "warning: topic {topic} has lost records in {}, which may have changed its keys: see kelda topic compact --accept-loss",
             counted(lost, "partition")
         ));
     }

@@ -1,6 +1,9 @@
-//! What a partition's group knows about its idempotency keys.
+//! What a partition's group knows about its idempotency keys and refusals.
 
-use kelda_machine::partition::{Outcome, Rejection, idempotency::KEY_BYTES};
+use kelda_machine::{
+    partition::{Outcome, Rejection, idempotency::KEY_BYTES},
+    protocol::FOURTH,
+};
 use kelda_proto::internal::v1::IdempotencyStamp;
 
 use crate::PartitionGroup;
@@ -24,7 +27,12 @@ impl PartitionGroup {
         }
     }
 
-    /// Whether it remembers any.
+    /// Whether all nodes know `Append.notes_refusals`.
+    pub fn notes_refusals(&self) -> bool {
+        self.group.inbox.check_protocol(FOURTH).is_ok()
+    }
+
+    /// Whether it remembers any idempotency keys.
     pub fn has_idempotency_keys(&self) -> bool {
         self.machine.partition().idempotency_bytes() > 0
     }

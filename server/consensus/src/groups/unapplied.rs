@@ -194,7 +194,7 @@ mod tests {
         let command = Some(StartPass(partition_command::StartPass {
             number: 1,
             end_offset: 7,
-            tombstones_before: 0,
+            ..Default::default()
         }));
         Command::partition(&PartitionCommand { command }, Vec::new())
     }

@@ -189,7 +189,7 @@ async fn compact(partition: &PartitionGroup, end_offset: i64, bytes: &'static [u
     let start = StartPass {
         number,
         end_offset,
-        tombstones_before: 0,
+        ..Default::default()
     };
     propose(partition, Kind::StartPass(start), Vec::new()).await;
     let carry = Carry {

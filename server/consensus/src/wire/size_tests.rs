@@ -223,6 +223,11 @@ fn the_fullest_partition_fits_into_a_message_to_a_node_that_is_far_behind() {
         first_sequence: Some(i32::MAX.into()),
         owner: 1,
         has_forecasts: true,
+        refusal: Some(kelda_proto::internal::v1::session_state::Refusal {
+            epoch: i32::MAX,
+            sequence: i64::MAX,
+            condition: i64::MIN,
+        }),
     };
     let stamp = IdempotencyStamp {
         key_high: 1,

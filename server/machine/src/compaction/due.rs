@@ -8,7 +8,7 @@ use super::expired_tombstones_before;
 use crate::topic_config::Effective;
 
 /// Fewer bytes are not worth the entries of a pass and the snapshots of a purge.
-const GAIN_BYTES_MIN: u64 = 1 << 20;
+pub const GAIN_BYTES_MIN: u64 = 1 << 20;
 
 /// How far the consumer groups have come in a partition.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +40,17 @@ pub struct Backlog {
     pub next_index: Option<u64>,
 }
 
+/// All of a log, whatever a pass may compact of it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Whole {
+    /// Its end.
+    pub end_offset: i64,
+    /// The size of its records, as retention counts it.
+    pub record_bytes: u64,
+    /// The size of the refused writes between and after them.
+    pub refused_bytes: u64,
+}
+
 /// A partition as its leader finds it.
 #[derive(Clone, Debug)]
 pub struct Situation {
@@ -53,6 +64,8 @@ pub struct Situation {
     pub trimmed_bytes: Option<u64>,
     /// The new records that a pass may take.
     pub backlog: Backlog,
+    /// Those and all others.
+    pub whole: Whole,
     /// As in [`Needs`].
     pub unread_offset: i64,
     /// The leader's clock.
@@ -63,7 +76,7 @@ impl Situation {
     /// Whether an open pass may go on. Settings and consumer groups may have changed since its start.
     pub fn may_resume(&self) -> bool {
         self.state.pass.is_some_and(|pass| {
-            pass.end_offset <= self.backlog.end_offset
+            pass.keeps_from.unwrap_or(pass.end_offset) <= self.compactable_end()
                 && pass.tombstones_before <= self.tombstones_before().max(self.log_start)
         })
     }
@@ -73,17 +86,41 @@ impl Situation {
         let base = self.state.base.unwrap_or_default();
         let start = StartPass {
             number: self.state.pass_count + 1,
-            end_offset: self.backlog.end_offset,
+            end_offset: self.compactable_end(),
             tombstones_before: self.tombstones_before(),
+            ..StartPass::default()
         };
         let is_valid = start.end_offset > self.log_start && start.end_offset >= base.end_offset;
         // A base that no pass has made comes from a backup, and may have replaced records.
         let has_work = self.state.pass_count == 0
             || start.end_offset > base.end_offset
             || start.tombstones_before > base.tombstones_before
+            || base.keeps_from.is_some()
             || self.trimmed_bytes.is_some()
             || self.aborted_bytes() > 0;
         (is_valid && has_work && (is_requested || self.is_due(&base))).then_some(start)
+    }
+
+    /// The pass over the whole log to begin now: to accept a loss, or because only a copy of the records frees the refused writes
+    /// between them. It compacts no more than another pass would.
+    pub fn full_pass(&self, accepts_loss: bool) -> Option<StartPass> {
+        let Whole {
+            end_offset,
+            record_bytes,
+            refused_bytes,
+        } = self.whole;
+        let limit = self.config.retention_bytes.unwrap_or(0);
+        let is_due = refused_bytes >= limit.max(record_bytes).max(GAIN_BYTES_MIN);
+        let keeps_from = self.compactable_end();
+        let start = StartPass {
+            number: self.state.pass_count + 1,
+            end_offset,
+            tombstones_before: self.tombstones_before().min(keeps_from),
+            keeps_from: Some(keeps_from).filter(|it| *it < end_offset),
+            accepts_loss,
+            record_bytes: if self.config.compact { 0 } else { record_bytes },
+        };
+        (end_offset > self.log_start && (accepts_loss || is_due)).then_some(start)
     }
 
     /// The next time at which the backlog or tombstones become due.
@@ -96,6 +133,14 @@ impl Situation {
         .chain(self.backlog_deadline_ms())
         .filter(|it| *it > self.now_ms)
         .min()
+    }
+
+    fn compactable_end(&self) -> i64 {
+        if self.config.compact {
+            self.backlog.end_offset
+        } else {
+            0
+        }
     }
 
     fn is_due(&self, base: &Base) -> bool {
@@ -116,7 +161,7 @@ impl Situation {
             .backlog
             .next_index
             .is_none_or(|it| it >= base.first_index);
-        has_doubled || (is_late || has_expired) && frees_copies
+        has_doubled || base.keeps_from.is_some() || (is_late || has_expired) && frees_copies
     }
 
     /// The aborted bytes that a pass would certainly free. The purge stops at a record that the pass leaves out.
@@ -143,5 +188,14 @@ impl Situation {
         expired_tombstones_before(&self.state, expired_ms)
             .min(self.unread_offset)
             .max(expired_tombstones_before(&self.state, overdue_ms))
+    }
+}
+
+/// How many bytes of a base count as one for retention. Its records may have had a better compression, and a pass that only
+/// frees refused writes must not cost any of them.
+pub fn inflation(base: &Base) -> f64 {
+    match base.record_bytes {
+        0 => 1.0,
+        bytes => (base.bytes as f64 / bytes as f64).max(1.0),
     }
 }

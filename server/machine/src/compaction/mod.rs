@@ -12,7 +12,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 
-pub use due::{Backlog, Needs, Situation};
+pub use due::{Backlog, GAIN_BYTES_MIN, Needs, Situation, Whole, inflation};
 pub use pass::{Limits, Pass, expired_tombstones_before};
 pub use restored::RestoredBase;
 pub use rows::{CarryRows, ROW_PREFIX};

@@ -26,6 +26,8 @@ pub struct Pass<H> {
     number: u64,
     offsets: Range<Offset>,
     tombstones_before: Offset,
+    keeps_from: Offset,
+    accepts_loss: bool,
     old_base_end: Offset,
     /// The ordinals of appended records are lowered by this, so that they follow those of the base and take few bits.
     unused_ordinals: u64,
@@ -52,6 +54,8 @@ impl<H: Fn(&[u8]) -> u128> Pass<H> {
             number: state.pass_count,
             offsets: next..offset(pass.end_offset),
             tombstones_before: offset(pass.tombstones_before),
+            keeps_from: offset(pass.keeps_from.unwrap_or(pass.end_offset)),
+            accepts_loss: pass.accepts_loss,
             old_base_end: offset(base.end_offset),
             unused_ordinals,
             next,
@@ -99,7 +103,9 @@ impl<H: Fn(&[u8]) -> u128> Pass<H> {
                 self.take(record);
             }
         })?;
-        if !self.is_marking && matches!(source, Source::Lost(_)) {
+        // A hole must end at a record.
+        let is_hole = self.accepts_loss && wanted.end < self.offsets.end;
+        if !self.is_marking && matches!(source, Source::Lost(_)) && !is_hole {
             self.packer.push_lost(wanted.end);
         }
         if wanted.end < self.offsets.end {
@@ -142,7 +148,7 @@ impl<H: Fn(&[u8]) -> u128> Pass<H> {
             false => record.ordinal,
         };
         if self.is_marking {
-            if let Some(key) = key() {
+            if let Some(key) = key().filter(|_| record.offset < self.keeps_from) {
                 self.marks.see((self.hash)(key), ordinal);
             }
         } else if !self.marks.is_replaced(ordinal) {

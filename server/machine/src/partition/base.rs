@@ -59,8 +59,14 @@ impl Partition {
                 next_offset: log_start,
                 tombstones_before: start.tombstones_before,
                 tombstone_horizon: base.tombstone_horizon,
+                keeps_from: start.keeps_from,
+                accepts_loss: start.accepts_loss,
+                record_bytes: start.record_bytes,
                 ..Base::default()
             });
+            let refused = self.state.refused.iter_mut();
+            let freed = refused.filter(|it| it.offset <= start.end_offset);
+            freed.for_each(|it| it.stored_bytes = 0);
         }
     }
 

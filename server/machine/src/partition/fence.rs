@@ -1,10 +1,15 @@
-//! Keeps out the late copy of a batch whose repeat was refused by a newer schema (ADR 0050).
+//! Keeps out the late copy of a batch whose repeat was refused: by a newer schema (ADR 0050), or for its condition (ADR 0057).
 //!
-//! Its producer was told that nothing is stored, and sends the valid records again. The copy would store them twice.
+//! Its producer was told that nothing is stored. The copy would store records twice, or take a lock of which nobody knows.
 
-use kelda_proto::internal::v1::{BatchHeader, partition_state::SchemaFence};
+use std::{collections::BTreeSet, sync::Arc};
 
-use super::{Outcome, Partition, Rejection};
+use kelda_proto::{
+    internal::v1::{BatchHeader, IdempotencyStamp, partition_state::SchemaFence},
+    limits::PARTITION_IDEMPOTENCY_KEYS_MAX,
+};
+
+use super::{Effects, Outcome, Partition, Rejection, refused::HEAD_BYTES};
 
 /// The expected offset of a probe. No log reaches it.
 pub const PROBE_OFFSET: i64 = i64::MAX;
@@ -30,4 +35,84 @@ impl Partition {
         }
         None
     }
+
+    /// Decides a batch whose condition the leader has found to fail. An earlier attempt may have been stored meanwhile.
+    pub(super) fn check_refused(&self, batch: &BatchHeader) -> Option<Outcome> {
+        if !batch.is_refused {
+            return None;
+        }
+        let known = match (&batch.session, &batch.idempotency) {
+            (Some(stamp), _) => match self.sessions.check(stamp) {
+                Ok(first) => first.map(Outcome::duplicate),
+                Err(rejection) => Some(Outcome::Rejected(rejection)),
+            },
+            (None, stamp) => stamp.as_ref().and_then(|it| self.known_outcome(it, 1)),
+        };
+        known.or(Some(Outcome::Rejected(Rejection::Refused)))
+    }
+
+    /// Whether another attempt of a batch was refused for the same condition.
+    pub(super) fn was_refused(&self, batch: &BatchHeader) -> bool {
+        match (&batch.session, condition(batch)) {
+            (Some(stamp), Some(condition)) => self.sessions.was_refused(stamp, condition),
+            _ => refusal_stamp(batch).is_some_and(|it| self.keys.get(&it).is_some()),
+        }
+    }
+
+    /// Counts the bytes of a batch that was not appended, and fences its other attempts if its condition may hold later.
+    pub(super) fn note_refusal(
+        &mut self,
+        batch: &BatchHeader,
+        bytes: u64,
+        outcome: &mut Outcome,
+        changed_sessions: &mut BTreeSet<Arc<str>>,
+        effects: &mut Effects,
+    ) {
+        let may_hold_later = match *outcome {
+            Outcome::Appended { .. } | Outcome::Claimed => return,
+            Outcome::Rejected(Rejection::UnexpectedOffset { next_offset }) => {
+                batch.expected_offset > Some(next_offset.into())
+            }
+            other => other == Outcome::Rejected(Rejection::Refused),
+        };
+        self.note_refused(0, bytes.saturating_add(HEAD_BYTES));
+        let Some(condition) = condition(batch).filter(|_| may_hold_later) else {
+            return;
+        };
+        if let Some(stamp) = &batch.session {
+            changed_sessions.extend(self.sessions.refuse(stamp, condition, self.state.active_ms));
+            changed_sessions.insert(stamp.id.as_str().into());
+        } else if let Some(stamp) = refusal_stamp(batch).filter(|_| !self.was_refused(batch)) {
+            let (limit, clock_ms) = (
+                PARTITION_IDEMPOTENCY_KEYS_MAX,
+                self.state.idempotency_clock_ms,
+            );
+            match self.keys.len() < limit as usize {
+                true => self
+                    .keys
+                    .remember(&stamp, clock_ms, None, &mut effects.key_rows),
+                false => *outcome = Outcome::Rejected(Rejection::TooManyKeys { limit }),
+            }
+        }
+    }
+}
+
+/// Conditions on keys are negative, and offsets are not.
+fn condition(batch: &BatchHeader) -> Option<i64> {
+    let expected = batch.expected_offset.filter(|it| *it != PROBE_OFFSET);
+    batch.key_condition.or(expected)
+}
+
+/// A refusal takes another key than its request, whose own stays free for other records or another condition.
+pub(super) fn refusal_stamp(batch: &BatchHeader) -> Option<IdempotencyStamp> {
+    let (stamp, condition) = (batch.idempotency?, condition(batch)?);
+    let content = match stamp.canonical_fingerprint {
+        0 => stamp.fingerprint,
+        canonical => canonical,
+    };
+    Some(IdempotencyStamp {
+        key_high: !(stamp.key_high ^ content),
+        key_low: stamp.key_low ^ condition.cast_unsigned(),
+        ..stamp
+    })
 }

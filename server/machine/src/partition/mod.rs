@@ -16,6 +16,7 @@ pub mod idempotency;
 mod keys;
 mod outcome;
 pub mod record_sequences;
+mod refused;
 pub mod shedding;
 pub mod stages;
 pub mod tier;
@@ -265,14 +266,14 @@ impl Partition {
         let is_locked = self.has_locks_after(append.checked_stage_number);
         let mut changed = self.expire(append, &mut effects);
         for (part, (batch, bytes)) in (0..).zip(append.batches.iter().zip(part_bytes)) {
-            let stale = self.check_fence(batch);
-            if let Some(outcome) = stale.or_else(|| self.check_key(batch, &mut effects.key_rows)) {
-                effects.outcomes.push(outcome);
-                continue;
-            }
-            let outcome = match self.accept(batch, *bytes, entry_offset, is_locked) {
+            let decided = self
+                .check_fence(batch)
+                .or_else(|| self.check_refused(batch));
+            let decided = decided.or_else(|| self.check_key(batch, &mut effects.key_rows));
+            let accept = || self.accept(batch, *bytes, entry_offset, is_locked);
+            let mut outcome = match decided.map_or_else(accept, |it| Ok(Some(it))) {
                 Err(rejection) => Outcome::Rejected(rejection),
-                Ok(Some(first)) => Outcome::duplicate(first),
+                Ok(Some(outcome)) => outcome,
                 Ok(None) => {
                     let row = self.row(index, part, batch.record_count);
                     changed.extend(self.remember(batch, &row, &mut effects.key_rows));
@@ -283,6 +284,9 @@ impl Partition {
                     }
                 }
             };
+            if append.notes_refusals {
+                self.note_refusal(batch, *bytes, &mut outcome, &mut changed, &mut effects);
+            }
             effects.outcomes.push(outcome);
         }
         if append.format_2 && effects.rows.is_empty() {
@@ -361,7 +365,7 @@ impl Partition {
         bytes: u64,
         entry_offset: i64,
         is_locked: bool,
-    ) -> Result<Option<RecentAppend>, Rejection> {
+    ) -> Result<Option<Outcome>, Rejection> {
         let next_offset = self
             .state
             .next_offset
@@ -379,7 +383,7 @@ impl Partition {
         if let Some(stamp) = &batch.session
             && let Some(first) = self.sessions.check(stamp)?
         {
-            return Ok(Some(first));
+            return Ok(Some(Outcome::duplicate(first)));
         }
         if batch
             .checked_end_offset
@@ -392,6 +396,9 @@ impl Partition {
         {
             let next_offset = self.next_offset();
             return Err(Rejection::UnexpectedOffset { next_offset });
+        }
+        if self.was_refused(batch) {
+            return Err(Rejection::Refused);
         }
         // The gap of a forced recovery has no bytes, and must pass.
         if is_locked && bytes > 0 {
@@ -457,6 +464,8 @@ impl Partition {
         let before = self.state.log_start_offset;
         self.state.log_start_offset = log_start_offset.clamp(before, self.state.next_offset);
         self.trim_bases();
+        let start = self.state.log_start_offset;
+        self.state.refused.retain(|it| it.offset > start);
         if self.state.log_start_offset == self.state.next_offset {
             // They tell how to take the times of records that are there.
             self.state.falls.clear();

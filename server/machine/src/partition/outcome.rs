@@ -110,6 +110,9 @@ pub enum Rejection {
     /// Records were appended after the leader had checked the condition on the batch's key.
     #[error("the log has grown since the condition was checked: check it again")]
     StaleCondition,
+    /// The condition of this attempt of the write, or of another one, has failed.
+    #[error("an attempt of the write was refused for its condition: make a new write")]
+    Refused,
     /// An open stage locks the end of the log, or a key that this may write.
     #[error("a transaction has locked the partition or the key: try again")]
     Locked,

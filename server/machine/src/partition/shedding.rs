@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use kelda_proto::internal::v1::{PartitionCommand, PartitionState, partition_command::Command};
 use kelda_types::LogIndex;
 
-use super::Partition;
 use super::keys::{Key, key_of};
+use super::{Partition, fence::refusal_stamp};
 
 /// The keys that a snapshot keeps, since later batches have them.
 #[derive(Debug, Default)]
@@ -84,6 +84,7 @@ impl Trial {
     pub fn apply(&mut self, index: LogIndex, command: &PartitionCommand, part_bytes: &[u64]) {
         if let Some(Command::Append(append)) = &command.command {
             let stamps = append.batches.iter().filter_map(|it| it.idempotency);
+            let stamps = stamps.chain(append.batches.iter().filter_map(refusal_stamp));
             let known = stamps.filter(|it| self.full.keys.get(it).is_some());
             self.needed.0.extend(known.map(|it| key_of(&it)));
         }

@@ -41,7 +41,7 @@ pub async fn serve_keys(nodes: &[Channel], topic: &'static str) {
 pub async fn request_pass(node: &Channel, topic: &str) -> Option<v1::TablePartition> {
     let request = v1::CompactTopicRequest {
         topic: topic.to_owned(),
-        topic_id: None,
+        ..Default::default()
     };
     let response = in_time(tables(node).compact_topic(request)).await;
     response.ok()?.into_inner().partitions.pop()

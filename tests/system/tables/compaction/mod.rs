@@ -70,7 +70,7 @@ async fn wait_until(
 async fn begin_pass(channel: &Channel) {
     let request = v1::CompactTopicRequest {
         topic: TOPIC.into(),
-        topic_id: None,
+        ..Default::default()
     };
     tables(channel)
         .compact_topic(request)

@@ -1,7 +1,7 @@
 //! Conditions, repeats and times to live.
 
 use futures::future::join_all;
-use support::{TestNode, config, pages::metric, wait::eventually};
+use support::{TestNode, cluster::Cluster, config, connect, pages::metric, wait::eventually};
 
 use super::*;
 use crate::tables::fixtures::{compact, create, indexed, keyed, produce};
@@ -71,6 +71,40 @@ async fn the_repeat_of_a_stored_write_succeeds_although_its_condition_fails_by_n
         delete(channel, key).await;
         assert_eq!(send(channel, write).await.unwrap(), first);
         refused(get(channel, key).await, ErrorReason::KeyNotFound);
+    }
+}
+
+#[tokio::test]
+async fn a_late_attempt_of_a_refused_write_is_not_stored_even_after_a_crash() {
+    let mut cluster = Cluster::single().await;
+    let channel = &connect(cluster[0].address()).await;
+    create(channel, 3, indexed()).await;
+    let by_writer = |sequence| v1::PutKeyRequest {
+        writer: Some(v1::KeyWriter {
+            id: "w".into(),
+            sequence,
+        }),
+        ..request("a", "worker", Some(Condition::IfAbsent(true)))
+    };
+    let by_key = |number: i32| v1::PutKeyRequest {
+        idempotency_key: number.to_string(),
+        ..request("b", "worker", Some(Condition::IfAbsent(true)))
+    };
+    for (key, write) in [("a", by_writer(1)), ("b", by_key(1))] {
+        let revision = put(channel, key, "holder").await.unwrap();
+        let details = refused(send(channel, write).await, ErrorReason::RevisionMismatch);
+        assert_eq!(details["revision"], revision.to_string());
+        delete(channel, key).await;
+    }
+    cluster[0].kill();
+    cluster[0].start();
+    cluster.ready().await;
+    let channel = &connect(cluster[0].address()).await;
+
+    for (key, [late, next]) in [("a", [1, 2].map(by_writer)), ("b", [1, 2].map(by_key))] {
+        refused(send(channel, late).await, ErrorReason::RevisionMismatch);
+        refused(get(channel, key).await, ErrorReason::KeyNotFound);
+        send(channel, next).await.unwrap();
     }
 }
 

@@ -96,7 +96,7 @@ async fn the_share_of_a_deleted_topic_ends_and_does_not_reach_the_next_of_its_na
 }
 
 #[tokio::test]
-async fn open_and_aborted_stages_count_in_retention_bytes() {
+async fn open_stages_fill_a_backlog_and_aborted_ones_are_freed_without_any_record() {
     let node = TestNode::start(Config {
         retention_interval: std::time::Duration::from_millis(100),
         ..config(None)
@@ -115,7 +115,15 @@ async fn open_and_aborted_stages_count_in_retention_bytes() {
         };
         let created = node.topics().create_topic(request).await.unwrap();
         let topic = created.into_inner().topic.unwrap();
-        node.produce_values(name, &["old"]).await;
+        let key = v1::LogRecord {
+            key: Some("same".into()),
+            ..record("old")
+        };
+        let old = v1::TransactAppend {
+            records: vec![key; 2],
+            ..append(name, 0, &[])
+        };
+        transact(&node.channel, appending([old])).await.unwrap();
         let largest = record(&"x".repeat((1 << 20) - 4));
         let share = Share::new(&topic, 1, largest, false);
         share.stage(&node).await.unwrap();
@@ -128,7 +136,7 @@ async fn open_and_aborted_stages_count_in_retention_bytes() {
     refused(result, ErrorReason::BacklogFull);
 
     stage_in("log", false).await.discard(&node).await;
-    eventually("retention frees the aborted bytes", async || {
+    eventually("a pass frees the aborted bytes", async || {
         let request = v1::GetTopicRequest {
             name: "log".to_owned(),
             ..Default::default()
@@ -140,7 +148,23 @@ async fn open_and_aborted_stages_count_in_retention_bytes() {
             .ok()?
             .into_inner()
             .topic?;
-        topic.partitions[0].size_bytes.filter(|it| *it == 0)
+        topic.partitions[0].size_bytes.filter(|it| *it < 1000)
+    })
+    .await;
+    assert_eq!(node.values("log", 0, 0).await, ["old"; 2]);
+
+    // Records still displace records.
+    let large = "y".repeat(600 << 10);
+    for _ in 0..2 {
+        node.produce_values("log", &[&large]).await;
+    }
+    eventually("retention deletes the old records", async || {
+        let request = v1::ListOffsetsRequest {
+            topic: "log".to_owned(),
+            ..Default::default()
+        };
+        let found = node.topics().list_offsets(request).await.ok()?;
+        (found.get_ref().offsets[0].log_start_offset == 2).then_some(())
     })
     .await;
 }

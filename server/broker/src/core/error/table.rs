@@ -41,7 +41,7 @@ pub enum TableError {
         partition: PartitionNumber,
     },
     #[error(
-        "offsets {} to {} in partition {partition} of topic {topic} are damaged, and may have changed any key that was not written since: put the key again without a condition, or salvage the node",
+        "offsets {} to {} in partition {partition} of topic {topic} are lost or damaged, and may have changed any key that was not written since: put the key again without a condition, or go on with the remaining values after `kelda topic compact {topic} --accept-loss`",
         .offsets.start, .offsets.end - 1
     )]
     KeysDamaged {
@@ -60,6 +60,11 @@ pub enum TableError {
         revision: Option<Offset>,
         topic_id: TopicId,
     },
+    /// The condition holds by now.
+    #[error(
+        "an attempt of this write was refused for its condition, and that is final: try again with a new idempotency key or sequence"
+    )]
+    RefusedBefore { expected_offset: Option<i64> },
     #[error(
         "partition {partition} of topic {topic} no longer has all deletions before offset {horizon}, and this reader is at {offset}: discard what was read, and start again"
     )]
@@ -95,7 +100,12 @@ impl TableError {
             Self::IndexDisabled { .. } => ErrorReason::KeyIndexDisabled,
             Self::CompactionDisabled { .. } => ErrorReason::CompactionDisabled,
             Self::KeyNotFound { .. } => ErrorReason::KeyNotFound,
-            Self::RevisionMismatch { .. } => ErrorReason::RevisionMismatch,
+            Self::RefusedBefore {
+                expected_offset: Some(_),
+            } => ErrorReason::ExpectedOffsetMismatch,
+            Self::RevisionMismatch { .. } | Self::RefusedBefore { .. } => {
+                ErrorReason::RevisionMismatch
+            }
             Self::DeletionsMissed { .. } => ErrorReason::DeletionsMissed,
             Self::RecordCompacted { .. } => ErrorReason::RecordCompacted,
         }
@@ -143,6 +153,11 @@ impl TableError {
                 .fold(say().with("topic_id", topic_id), |reply, it| {
                     reply.with("revision", it)
                 }),
+            Self::RefusedBefore { expected_offset } => {
+                expected_offset.iter().fold(say(), |reply, it| {
+                    reply.with("expected_offset", it).with("next_offset", it)
+                })
+            }
             Self::DeletionsMissed {
                 topic,
                 partition,

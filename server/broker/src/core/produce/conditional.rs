@@ -49,6 +49,18 @@ impl Producer {
         key: Bytes,
         revision: Offset,
     ) -> Result<BoxFuture<'static, Result<bool, Error>>, Error> {
+        self.delete_here(topic, partition, (key, Some(revision)), EXPIRED_HEADER)
+            .await
+    }
+
+    /// The same for a tombstone with any header, and with or without a condition.
+    pub(crate) async fn delete_here(
+        &self,
+        topic: &TopicHandle,
+        partition: PartitionNumber,
+        (key, revision): (Bytes, Option<Offset>),
+        header: &str,
+    ) -> Result<BoxFuture<'static, Result<bool, Error>>, Error> {
         let tombstone = |headers| {
             let record = LogRecord {
                 key: Some(key.clone()),
@@ -59,7 +71,7 @@ impl Producer {
             pack(&[(0, &record)], &Rules::default())
         };
         let mark = Header {
-            key: EXPIRED_HEADER.to_owned(),
+            key: header.to_owned(),
             value: Bytes::from_static(b"true"),
             null_value: false,
         };
@@ -70,9 +82,9 @@ impl Producer {
             record_indexes: Vec::new(),
         };
         let conditions = Conditions {
-            key_condition: Some(KeyCondition {
+            key_condition: revision.map(|it| KeyCondition {
                 is_present: true,
-                revision: Some(revision.into()),
+                revision: Some(it.into()),
             }),
             ..Conditions::default()
         };

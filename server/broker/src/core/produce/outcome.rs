@@ -19,7 +19,7 @@ use tokio::{
 
 use super::{ProduceOptions, sequences, validate::PartitionBatch};
 use crate::{
-    Acks, Error, Produce, SchemaError, TransactionError,
+    Acks, Error, Produce, SchemaError, TableError, TransactionError,
     directory::TopicHandle,
     log::{
         pending::{Checked, Failure, Origin, Pending, Placed, ResponseReceiver},
@@ -172,6 +172,7 @@ pub(super) fn explain(
             }
         }
         Rejection::StaleSchema => SchemaError::Changed.into(),
+        Rejection::Refused => TableError::RefusedBefore { expected_offset }.into(),
         Rejection::StaleCondition => Error::NotReady,
         Rejection::Locked => TransactionError::Conflict.into(),
         // The other limits are shared, so they pass when other transactions end.

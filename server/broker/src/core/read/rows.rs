@@ -29,6 +29,20 @@ pub(crate) async fn first_local_match(
     Ok((offset.min(view.end), row))
 }
 
+/// The bytes of the batches from an offset on, given the row that has it. Those that transactions have aborted do not count.
+pub(crate) async fn record_bytes_from(
+    log: &Log,
+    view: &PartitionView,
+    row: &OffsetRow,
+    at: Offset,
+) -> u64 {
+    let before = bytes_before(log, row, at).await;
+    let aborted = log
+        .raft_group
+        .with_state(|it| it.aborted_bytes_since(before));
+    view.end_bytes.saturating_sub(before + aborted)
+}
+
 /// The bytes of all batches that begin before an offset, given the row that has it. The row before that one may be purged, so
 /// the size of the batch comes from its entry. If that cannot be read, the batch counts too.
 pub(crate) async fn bytes_before(log: &Log, row: &OffsetRow, at: Offset) -> u64 {

@@ -17,7 +17,7 @@ use super::{
     pace::{CHECK_INTERVAL, Pace},
     turn::{Stop, Turn},
 };
-use crate::{Error, log::keys::KeyHasher};
+use crate::{Error, contract::offset, log::keys::KeyHasher};
 
 /// Records of a carry before compression. It fits into a gentle commit, and into the smallest block of LZ4.
 const CARRY_BYTES: usize = 60 << 10;
@@ -141,7 +141,17 @@ impl Turn<'_> {
         if self.log.bounds().log_start > from {
             return Ok(Vec::new());
         }
-        let sources = read?;
+        let accepts_loss = || {
+            self.log
+                .raft_group
+                .compaction()
+                .pass
+                .is_some_and(|it| it.accepts_loss)
+        };
+        let sources = match read.as_ref().err().and_then(Error::damaged) {
+            Some(damaged) if accepts_loss() => vec![Source::Lost(from..offset(damaged.end))],
+            _ => read?,
+        };
         match sources.first() {
             Some(first) if first.offsets().contains(&from) => Ok(sources),
             _ => Err(self.log.corrupt(Damage::Missing)),

@@ -17,6 +17,7 @@ use std::{
 
 use futures::FutureExt as _;
 use kelda_consensus::Groups;
+use kelda_machine::compaction::GAIN_BYTES_MIN;
 use kelda_proto::v1::{CompactionHold, TablePartition};
 use kelda_storage::Storage;
 use tokio::{
@@ -82,7 +83,7 @@ impl Compactor {
         let mut directory = self.lookup.watch();
         loop {
             directory.mark_unchanged();
-            let (asleep, logs) = (self.raft_groups.asleep(), compacted_logs(&self.lookup));
+            let (asleep, logs) = (self.raft_groups.asleep(), logs_of(&self.lookup, has_passes));
             let (has_logs, mut next_ms) = (!logs.is_empty(), i64::MAX);
             for log in logs {
                 next_ms = next_ms.min(self.visit(&log).boxed().await);
@@ -103,8 +104,8 @@ impl Compactor {
     }
 
     /// Asks for a pass over the present records of a log that this node leads.
-    pub(crate) fn request(&self, log: &Arc<Log>) {
-        log.compaction().request();
+    pub(crate) fn request(&self, log: &Arc<Log>, accepts_loss: bool) {
+        log.compaction().request(accepts_loss);
         self.requested.notify_one();
     }
 
@@ -112,8 +113,12 @@ impl Compactor {
     pub(crate) fn describe(&self, log: &Log) -> TablePartition {
         // The status comes first, so that the end of a pass is never shown with the base before it.
         let mut shown = TablePartition::default();
-        if let Some(topic) = self.topic_of(log) {
-            let is_open = log.raft_group.compaction().pass.is_some();
+        if let Some(topic) = self
+            .topic_of(log)
+            .filter(|it| may_have_work(it, log) || it.config.key_index)
+        {
+            let pass = log.raft_group.compaction().pass;
+            let is_open = pass.is_some_and(|it| topic.config.compact || it.keeps_from == Some(0));
             shown = log.compaction().describe(is_open);
             if topic.topic.is_held() {
                 shown.set_hold(CompactionHold::Restore);
@@ -156,17 +161,38 @@ impl Compactor {
         }
     }
 
-    /// The topic of a log, while the log runs and is to be compacted.
+    /// The topic of a log, while the log runs and may have passes.
     fn topic_of(&self, log: &Log) -> Option<Arc<TopicHandle>> {
         let directory = self.lookup.directory();
         let topic = directory.topic_of(&log.topic, Some(log.topic_id)).ok()?;
-        (topic.config.compact && log.gone().is_none()).then(|| Arc::clone(topic))
+        (has_passes(topic) && log.gone().is_none()).then(|| Arc::clone(topic))
     }
 }
 
 /// The replicas of compacted topics on this node.
 fn compacted_logs(lookup: &TopicLookup) -> Vec<Arc<Log>> {
+    logs_of(lookup, |it| it.config.compact)
+}
+
+fn logs_of(lookup: &TopicLookup, is_meant: fn(&TopicHandle) -> bool) -> Vec<Arc<Log>> {
     let directory = lookup.directory();
-    let topics = directory.topics().filter(|it| it.config.compact);
+    let topics = directory.topics().filter(|it| is_meant(it));
     topics.flat_map(|it| directory::logs(it)).cloned().collect()
+}
+
+/// Tables have passes, and so does a topic whose size is limited, to free its refused writes. A tier frees them by its uploads.
+fn has_passes(TopicHandle { topic, config, .. }: &TopicHandle) -> bool {
+    let is_limited = config.retention_bytes.is_some() && !config.keep_until_settled;
+    config.compact || config.key_index || is_limited && !topic.was_tiered()
+}
+
+/// Spares the logs without compaction a survey, since they rarely need a pass.
+fn may_have_work(topic: &TopicHandle, log: &Log) -> bool {
+    topic.config.compact
+        || log.compaction().requests() > 0
+        || log.raft_group.with_state(|state| {
+            let pass = state.compaction().and_then(|it| it.pass);
+            pass.is_some_and(|it| it.keeps_from == Some(0))
+                || state.refused_bytes() >= GAIN_BYTES_MIN
+        })
 }

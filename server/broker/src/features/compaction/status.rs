@@ -23,6 +23,8 @@ pub(super) struct Status {
 struct State {
     /// Requests that no turn has served yet.
     requests: u64,
+    /// Those of them up to the last one that accepts a loss.
+    accepting: u64,
     /// Set while a pass runs.
     progress_percent: Option<i32>,
     hold: CompactionHold,
@@ -64,9 +66,24 @@ impl Log {
     }
 }
 
+impl State {
+    fn serve(&mut self, requests: u64) {
+        self.requests -= requests;
+        self.accepting = self.accepting.saturating_sub(requests);
+    }
+}
+
 impl Status {
-    pub(super) fn request(&self) {
-        self.state.locked().requests += 1;
+    pub(super) fn request(&self, accepts_loss: bool) {
+        let mut state = self.state.locked();
+        state.requests += 1;
+        if accepts_loss {
+            state.accepting = state.requests;
+        }
+    }
+
+    pub(super) fn accepts_loss(&self) -> bool {
+        self.state.locked().accepting > 0
     }
 
     pub(super) fn requests(&self) -> u64 {
@@ -115,14 +132,14 @@ impl Status {
                 (hold, Next::Retry { at, pause })
             }
         };
-        state.requests -= requests;
+        state.serve(requests);
         (state.hold, state.last) = (hold, Some((seen, next)));
     }
 
     /// This replica runs no passes for now.
     pub(super) fn stand_down(&self, requests: u64) {
         let mut state = self.state.locked();
-        state.requests -= requests;
+        state.serve(requests);
         (state.hold, state.last) = (CompactionHold::Unspecified, None);
     }
 

@@ -1,12 +1,20 @@
 //! Measures a log by its rows, without reading a record.
 
-use kelda_machine::compaction::{Backlog, Needs, Situation};
+use kelda_machine::{
+    compaction::{Backlog, Needs, Situation, Whole, inflation},
+    partition::Partition,
+};
 use kelda_proto::v1::CompactionHold;
 use kelda_storage::Search;
 use kelda_types::{Offset, OffsetRow};
 
 use super::status::Seen;
-use crate::{Error, contract::offset, log::Log, read::rows::bytes_before};
+use crate::{
+    Error,
+    contract::offset,
+    log::Log,
+    read::rows::{bytes_before, record_bytes_from},
+};
 
 pub(super) struct Survey {
     pub(super) situation: Situation,
@@ -37,6 +45,18 @@ pub(super) async fn survey(
                 .saturating_add(after_ms);
         }
     }
+    let state = raft_group.compaction();
+    let base = state.base.unwrap_or_default();
+    // A pass over the whole log has carried young records too.
+    if let Some(keeps_from) = base.keeps_from.filter(|_| after_ms > 0) {
+        let newest_ms =
+            raft_group.with_carries(|rows| rows.iter().map(|it| it.append_time_ms).max());
+        let old_at_ms = newest_ms.unwrap_or(0).saturating_add(after_ms);
+        if old_at_ms > now_ms {
+            (end, hold) = (offset(keeps_from).max(view.log_start), CompactionHold::Age);
+            valid_until_ms = old_at_ms;
+        }
+    }
     let unsettled = offset(needs.unsettled_offset).max(view.log_start);
     if unsettled < end {
         (end, hold) = (unsettled, CompactionHold::ConsumerGroup);
@@ -47,14 +67,17 @@ pub(super) async fn survey(
             end = row.base_offset.clamp(view.keep_from.offset, end);
         }
     }
+    let trimmed_bytes = raft_group.with_carries(|rows| {
+        let trimmed = rows.partition_point(|it| it.start_offset < view.log_start.0);
+        rows[..trimmed].last().map(|it| it.bytes_before)
+    });
+    let carried = base.bytes.saturating_sub(trimmed_bytes.unwrap_or(0)) as f64 / inflation(&base);
     let situation = Situation {
         config: *config,
-        state: raft_group.compaction(),
+        state,
         log_start: view.log_start.into(),
-        trimmed_bytes: raft_group.with_carries(|rows| {
-            let trimmed = rows.partition_point(|it| it.start_offset < view.log_start.0);
-            rows[..trimmed].last().map(|it| it.bytes_before)
-        }),
+        trimmed_bytes,
+        whole: whole(log, seen, carried as u64).await?,
         backlog: backlog(log, seen, end, now_ms).await?,
         unread_offset: needs.unread_offset,
         now_ms,
@@ -63,6 +86,20 @@ pub(super) async fn survey(
         valid_until_ms: valid_until_ms.min(situation.next_deadline_ms().unwrap_or(i64::MAX)),
         situation,
         hold,
+    })
+}
+
+async fn whole(log: &Log, Seen { view, .. }: &Seen, mut record_bytes: u64) -> Result<Whole, Error> {
+    let start = view.keep_from.offset;
+    if start < view.end
+        && let Some(first) = find(log, Search::Contains(start)).await?
+    {
+        record_bytes += record_bytes_from(log, view, &first, start).await;
+    }
+    Ok(Whole {
+        end_offset: view.end.into(),
+        record_bytes,
+        refused_bytes: log.raft_group.with_state(Partition::refused_bytes),
     })
 }
 
@@ -93,6 +130,13 @@ async fn backlog(
 }
 
 async fn find(log: &Log, search: Search) -> Result<Option<OffsetRow>, Error> {
-    let found = log.raft_group.store().find(search).await;
+    let store = log.raft_group.store();
+    let found = match store.find(search).await {
+        // The only replica goes on with the next sound row, or no pass could accept the damage.
+        Err(error) if error.is_corrupt() && log.condemn().is_ok() => {
+            store.bracket(search).await.map(|it| it.after)
+        }
+        found => found,
+    };
     found.map_err(|error| log.storage_error(&error))
 }

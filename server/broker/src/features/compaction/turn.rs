@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
-use kelda_machine::compaction::Needs;
+use kelda_machine::compaction::{Needs, Situation};
 use kelda_proto::{
     internal::v1::{
         Deletion, PartitionCommand,
@@ -16,7 +16,7 @@ use kelda_types::lock::Locked as _;
 use tokio::time::{Instant, timeout};
 
 use super::{
-    Compactor, ROUND_INTERVAL,
+    Compactor, ROUND_INTERVAL, may_have_work,
     status::{Outcome, Seen},
     survey::{Survey, survey},
 };
@@ -56,12 +56,14 @@ impl Compactor {
     pub(super) async fn visit(&self, log: &Arc<Log>) -> i64 {
         let (status, raft_group) = (log.compaction(), &log.raft_group);
         // In this order, the view has all that was committed before the requests and the term.
-        let (requests, term) = (status.requests(), raft_group.group().term());
+        let (requests, accepts_loss) = (status.requests(), status.accepts_loss());
+        let term = raft_group.group().term();
         let (leads, view) = (log.may_lead(), raft_group.view());
         if status.take_purge(&view) {
             log.purge_soon();
         }
-        let Some(topic) = self.topic_of(log).filter(|it| leads && !it.topic.is_held()) else {
+        let topic = self.topic_of(log).filter(|it| leads && !it.topic.is_held());
+        let Some(topic) = topic.filter(|it| may_have_work(it, log)) else {
             status.stand_down(requests);
             return i64::MAX;
         };
@@ -74,7 +76,7 @@ impl Compactor {
                 log,
                 seen,
             };
-            let outcome = match turn.take(requests > 0).boxed().await {
+            let outcome = match turn.take(requests > 0, accepts_loss).boxed().await {
                 Ok(outcome) => outcome,
                 Err(Stop::Held(hold)) => Outcome::Blocked(hold),
                 Err(Stop::Failed(error)) if turn.check_current().is_ok() => {
@@ -93,7 +95,7 @@ impl Compactor {
 }
 
 impl Turn<'_> {
-    async fn take(&self, is_requested: bool) -> Result<Outcome, Stop> {
+    async fn take(&self, is_requested: bool, accepts_loss: bool) -> Result<Outcome, Stop> {
         let (log, view) = (self.log, self.seen.view);
         // A leader lacks records only after a forced recovery. The machine would ignore all carries that leave them out.
         if view.trimmed_before < view.log_start {
@@ -104,7 +106,13 @@ impl Turn<'_> {
             return Ok(Outcome::Again);
         }
         let found = survey(log, &self.seen, Needs::NONE, self.compactor.clock.now_ms()).await?;
-        if !found.situation.may_resume() && found.situation.next_pass(is_requested).is_none() {
+        // The open pass may be stuck at the damage that is to be accepted.
+        let resumes = |it: &Situation| !accepts_loss && it.may_resume();
+        let next_pass = |it: &Situation| {
+            let usual = it.next_pass(is_requested).filter(|_| !accepts_loss);
+            usual.or_else(|| it.full_pass(accepts_loss))
+        };
+        if !resumes(&found.situation) && next_pass(&found.situation).is_none() {
             return Ok(match is_requested {
                 true => Outcome::Done(found.hold),
                 false => Outcome::Idle {
@@ -116,12 +124,11 @@ impl Turn<'_> {
         let Survey {
             situation, hold, ..
         } = self.survey_with_needs().await?;
-        if situation.may_resume() {
+        if resumes(&situation) {
             self.copy(&situation).await?;
             return Ok(Outcome::Again);
         }
-        let start = situation.next_pass(is_requested);
-        let start = start.ok_or(Stop::Held(CompactionHold::ConsumerGroup))?;
+        let start = next_pass(&situation).ok_or(Stop::Held(CompactionHold::ConsumerGroup))?;
         log.compaction().advance(0);
         self.commit(vec![(Command::StartPass(start), None)]).await?;
         self.copy(&situation).await?;
@@ -146,6 +153,9 @@ impl Turn<'_> {
             log,
             seen,
         } = self;
+        if !seen.config.compact {
+            return Ok(survey(log, seen, Needs::NONE, compactor.clock.now_ms()).await?);
+        }
         // Each log of the round would wait for the same coordinator.
         let unanswered = *compactor.unanswered.locked();
         if unanswered.is_some_and(|it| it.elapsed() < ROUND_INTERVAL) {

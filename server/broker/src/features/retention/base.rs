@@ -1,11 +1,12 @@
 //! Retention within the base of a compacted partition, which has no offset rows.
 
 use kelda_consensus::PartitionView;
+use kelda_machine::compaction::inflation;
 use kelda_storage::{Error, Search};
 use kelda_types::{Offset, Since, lock::Locked as _};
 
 use super::State;
-use crate::{log::Log, read::rows::bytes_before};
+use crate::{log::Log, read::rows::record_bytes_from};
 
 /// Whether a search that has found this offset among the offset rows must go on in the base.
 pub(super) fn decides(view: &PartitionView, found: Offset) -> bool {
@@ -71,16 +72,15 @@ pub(super) async fn first_within(
         .bracket(Search::Contains(base_end))
         .await?;
     let appended = match rows.after {
-        Some(row) => view
-            .end_bytes
-            .saturating_sub(bytes_before(log, &row, base_end).await),
+        Some(row) => record_bytes_from(log, view, &row, base_end).await,
         None => 0,
     };
     if appended >= bytes_max {
         return Ok(base_end);
     }
     let base = raft_group.compaction().base.unwrap_or_default();
-    let deletable = base.bytes.saturating_sub(bytes_max - appended);
+    let kept = (bytes_max - appended) as f64 * inflation(&base);
+    let deletable = base.bytes.saturating_sub(kept.ceil() as u64);
     let first = raft_group.with_carries(|rows| {
         // The machine is ahead of the view, and may have another base by now.
         rows.last()

@@ -332,7 +332,9 @@ async fn first_kept(
         kept.by_age = young;
     }
     if let Some(retention_bytes) = config.retention_bytes {
-        let deletable = view.end_bytes.saturating_sub(retention_bytes);
+        let deletable = log
+            .raft_group
+            .with_state(|it| it.start_of_last_bytes(view.end_bytes, retention_bytes));
         (kept.by_size, _) = first_match(log, &view, Search::EndBytesAbove(deletable)).await?;
         if base::decides(&view, kept.by_size) {
             kept.by_size = base::first_within(log, &view, retention_bytes).await?;

@@ -76,6 +76,13 @@ impl LeaderCall for Call<'_> {
                 described: Some(Box::pin(tables.describe_here(log, *compacts)).await?),
                 ..TableResponse::default()
             }),
+            Some(Question::AcceptLoss(_)) => {
+                Box::pin(tables.accept_loss(log)).await?;
+                Ok(TableResponse {
+                    described: Some(Box::pin(tables.describe_here(log, false)).await?),
+                    ..TableResponse::default()
+                })
+            }
             None => Err(Error::invalid("question", "must be given")),
         }
     }
@@ -200,8 +207,9 @@ impl Tables {
     async fn describe_here(&self, log: &Arc<Log>, compacts: bool) -> Result<TablePartition, Error> {
         if compacts {
             // The caller may have heard of the setting first.
-            self.compacted(&log.topic, Some(log.topic_id.0)).await?;
-            self.compactor.request(log);
+            self.compacted(&log.topic, Some(log.topic_id.0), false)
+                .await?;
+            self.compactor.request(log, false);
         }
         let topic = self.lookup.find(&log.topic, Some(log.topic_id)).await?;
         let mut described = self.compactor.describe(log);

@@ -12,6 +12,7 @@ mod indexer;
 mod keep;
 mod leader;
 mod list;
+mod loss;
 mod reads;
 mod scan;
 mod token;
@@ -24,7 +25,7 @@ use std::sync::Arc;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use get::Getter;
 use index::Budget;
-use kelda_machine::protocol::THIRD;
+use kelda_machine::protocol::{FOURTH, THIRD};
 use kelda_proto::{
     internal::v1::{TableRequest, TableResponse, table_request::Question},
     v1::{self, ErrorReason},
@@ -104,7 +105,9 @@ impl Tables {
         let topic = finding.await?;
         self.lookup.require_protocol(THIRD).await?;
         Ok(v1::DescribeTableResponse {
-            partitions: self.describe_each(&topic, false).await?,
+            partitions: self
+                .describe_each(&topic, &Question::Describe(false))
+                .await?,
             topic_id: topic.topic.id.0,
         })
     }
@@ -114,10 +117,16 @@ impl Tables {
         &self,
         proof: &Proof<may::Manage>,
         topic_id: Option<u64>,
+        accepts_loss: bool,
     ) -> Result<v1::CompactTopicResponse, Error> {
-        let topic = self.compacted(proof.name(), topic_id).await?;
+        let topic = self.compacted(proof.name(), topic_id, accepts_loss).await?;
+        let mut question = Question::Describe(true);
+        if accepts_loss {
+            self.lookup.require_protocol(FOURTH).await?;
+            question = Question::AcceptLoss(true);
+        }
         Ok(v1::CompactTopicResponse {
-            partitions: self.describe_each(&topic, true).await?,
+            partitions: self.describe_each(&topic, &question).await?,
             topic_id: topic.topic.id.0,
         })
     }
@@ -125,14 +134,11 @@ impl Tables {
     async fn describe_each(
         &self,
         topic: &TopicHandle,
-        compacts: bool,
+        question: &Question,
     ) -> Result<Vec<v1::TablePartition>, Error> {
         let numbers = stream::iter(0..topic.partition_count().cast_signed());
         let asking = numbers.map(|number| async move {
-            let (place, question) = (
-                (topic, PartitionNumber(number)),
-                Question::Describe(compacts),
-            );
+            let (place, question) = ((topic, PartitionNumber(number)), question.clone());
             let response = self.ask(&self.reader, place, question, Amount::default());
             response.await?.described.ok_or(Error::NotReady)
         });
@@ -164,10 +170,23 @@ impl Tables {
         self.lookup.find_indexed(name, id.map(TopicId)).await
     }
 
-    async fn compacted(&self, name: &str, id: Option<u64>) -> Result<Arc<TopicHandle>, Error> {
+    /// A key index suffices for a pass that accepts a loss.
+    async fn compacted(
+        &self,
+        name: &str,
+        id: Option<u64>,
+        accepts_loss: bool,
+    ) -> Result<Arc<TopicHandle>, Error> {
         self.readiness.check()?;
         let id = id.map(TopicId);
-        let found = self.lookup.find_with(name, id, |it| it.compact).await?;
+        let found = match accepts_loss {
+            true => {
+                self.lookup
+                    .find_with(name, id, |it| it.compact || it.key_index)
+                    .await?
+            }
+            false => self.lookup.find_with(name, id, |it| it.compact).await?,
+        };
         found.ok_or_else(|| TableError::CompactionDisabled { topic: name.into() }.into())
     }
 

@@ -6,7 +6,7 @@ use kelda_proto::internal::v1::{
 };
 
 use crate::{
-    compaction::{Backlog, Situation},
+    compaction::{Backlog, Situation, Whole, inflation},
     topic_config::Effective,
 };
 
@@ -22,6 +22,7 @@ fn situation(base_bytes: u64, new_bytes: u64) -> Situation {
     };
     Situation {
         config: Effective {
+            compact: true,
             tombstone_retention_ms: 10,
             compact_within_ms: 1000,
             ..Effective::of(&Default::default())
@@ -39,6 +40,7 @@ fn situation(base_bytes: u64, new_bytes: u64) -> Situation {
             oldest_ms: (new_bytes > 0).then_some(0),
             next_index: None,
         },
+        whole: Whole::default(),
         unread_offset: i64::MAX,
         now_ms: 0,
     }
@@ -122,4 +124,31 @@ fn aborted_bytes_start_a_pass_without_any_new_record() {
         (it.state.aborted_bytes, it.backlog.next_index) = (aborted, next_index);
         assert_eq!(it.next_pass(false).is_some(), is_due, "{it:?}");
     }
+}
+
+#[test]
+fn refused_writes_start_a_full_pass_that_compacts_no_more_than_another() {
+    let mut it = situation(10, 10);
+    it.config.retention_bytes = Some(2 * MIB);
+    it.whole = Whole {
+        end_offset: 120,
+        record_bytes: 20,
+        refused_bytes: 2 * MIB - 1,
+    };
+    assert_eq!(it.full_pass(false), None);
+    assert_eq!(it.full_pass(true).unwrap().keeps_from, Some(110));
+    (it.whole.refused_bytes, it.config.compact) = (2 * MIB, false);
+    let start = it.full_pass(false).unwrap();
+    assert_eq!((start.end_offset, start.keeps_from), (120, Some(0)));
+    assert_eq!(it.next_pass(true), None);
+
+    let base = Base {
+        bytes: 60,
+        record_bytes: start.record_bytes,
+        keeps_from: start.keeps_from,
+        ..it.state.base.unwrap()
+    };
+    assert!((inflation(&base) - 3.0).abs() < 1e-9);
+    (it.state.base, it.config.compact) = (Some(base), true);
+    assert!(it.next_pass(false).is_some(), "the base is not compacted");
 }

@@ -115,6 +115,34 @@ fn a_carried_record_keeps_the_fields_that_this_version_does_not_know() {
 }
 
 #[test]
+fn an_accepted_loss_becomes_a_hole_unless_it_ends_the_pass_and_later_records_all_stay() {
+    let mut sole = Sole::with(&[(Some(1), Some(7)); 7]);
+    let start = StartPass {
+        number: 1,
+        end_offset: 7,
+        keeps_from: Some(4),
+        accepts_loss: true,
+        ..StartPass::default()
+    };
+    sole.commit((Command::StartPass(start), None));
+    let pass = resume(&sole.replica).unwrap();
+    sole.finish(pass, 0, |sole, offset| match offset.0 {
+        2 | 3 | 6 => Source::Lost(offset..Offset(offset.0 + 1)),
+        _ => sole.source(offset),
+    });
+    let mut records = Vec::new();
+    let mut next = Offset(0);
+    while next < Offset(6) {
+        let source = sole.source(next);
+        source.for_each(|it| records.push(it.offset.0)).unwrap();
+        next = source.offsets().end;
+    }
+    assert_eq!(records, [1, 4, 5]);
+    let last = &sole.log.last().unwrap().0;
+    assert!(matches!(last, Command::Carry(it) if it.lost && it.start_offset == 6));
+}
+
+#[test]
 fn lost_records_are_carried_as_lost() {
     let mut sole = Sole::with(&[(None, None); 4]);
     let pass = sole.start(0);
@@ -179,6 +207,7 @@ fn any_entry() -> impl Strategy<Value = Entry> {
                 number,
                 end_offset,
                 tombstones_before,
+                ..Default::default()
             })
         });
     let carry = (1..3_u64, number(), number(), 0..3_u32, any::<i64>()).prop_map(

@@ -65,6 +65,7 @@ fn start_pass(leader: &Replica, end: u64, expired_ms: i64) -> Entry {
         number: state.pass_count + 1,
         end_offset: end.cast_signed(),
         tombstones_before: expired_tombstones_before(&state, expired_ms),
+        ..Default::default()
     };
     (Command::StartPass(start), None)
 }

@@ -84,7 +84,7 @@ impl Partition {
                 Some(Action::Stage(guard)) => {
                     let added = self.add_stage(&share, guard, &mut changed, &mut effects);
                     if !matches!(added, Ok(StepOutcome::Staged { is_repeat, .. }) if !is_repeat) {
-                        self.count_aborted(share.part_bytes.iter().sum());
+                        self.count_aborted(append, share.part_bytes.iter().sum());
                     }
                     added
                 }
@@ -92,7 +92,7 @@ impl Partition {
                     self.publish(&share, *number, clock_ms, &mut effects)
                 }
                 Some(Action::Drop(_)) => {
-                    self.count_aborted(self.stage(share.id).map_or(0, |it| it.bytes));
+                    self.count_aborted(append, self.stage(share.id).map_or(0, |it| it.bytes));
                     Ok(self.end_stage(share.id, &mut effects))
                 }
                 None => Err(Rejection::Malformed),
@@ -108,12 +108,15 @@ impl Partition {
         effects
     }
 
-    /// Only the front of a log can be deleted, so these bytes must drive retention and compaction as those of records do.
-    fn count_aborted(&mut self, bytes: u64) {
+    /// Only the front of a log can be deleted, so these bytes count in its size. Retention takes the noted ones out again.
+    fn count_aborted(&mut self, append: &Append, bytes: u64) {
         let add = |total: &mut u64| *total = total.saturating_add(bytes).min(COUNTER_MAX);
         add(&mut self.state.end_bytes);
         if let Some(compaction) = &mut self.state.compaction {
             add(&mut compaction.aborted_bytes);
+        }
+        if append.notes_refusals {
+            self.note_refused(bytes, bytes);
         }
     }
 

@@ -8,6 +8,7 @@ mod keys;
 mod model;
 mod properties;
 mod record_sequences;
+mod refusals;
 mod restore;
 mod shedding;
 mod stages;

@@ -124,7 +124,7 @@ fn the_first_segment_or_the_first_base_excludes_the_other() {
         let start = StartPass {
             number: 1,
             end_offset: 50,
-            tombstones_before: 0,
+            ..Default::default()
         };
         partition.start_pass(LogIndex(1), &start);
         assert_eq!(partition.pass().is_some(), count == 0);

@@ -1,7 +1,8 @@
 //! Checks the conditions of writes to keys, while no entry of the partition is on its way (ADR 0057).
 //!
 //! A write that passes names the end of the log that it was checked against, and the machine rejects it if the log has moved on.
-//! A write that fails is a read, so it needs the lease and no entry.
+//! A write that fails is a read, so it needs the lease. Its refusal goes through the log only if an earlier attempt could
+//! still pass.
 
 use std::collections::HashSet;
 
@@ -55,7 +56,9 @@ impl Inner {
             // A present key stays so, whichever of the puts before this write are stored.
             let survives_puts = condition.is_present && condition.revision.is_none();
             if !holds(condition, revision) {
-                self.answer_mismatch(write, revision);
+                taken
+                    .refused
+                    .extend(self.answer_mismatch(write, revision, end));
             } else if written.insert(change.hash)
                 || (survives_puts && !deleted.contains(&change.hash))
             {
@@ -71,8 +74,13 @@ impl Inner {
         self.queue().put_back(deferred, taken.term);
     }
 
-    /// The key may have been changed by an earlier attempt of the same write.
-    fn answer_mismatch(&self, write: Pending, revision: Option<Offset>) {
+    /// The key may have been changed by an earlier attempt of the same write. Returns a write whose answer must wait for an entry.
+    fn answer_mismatch(
+        &self,
+        write: Pending,
+        revision: Option<Offset>,
+        end: Offset,
+    ) -> Option<(Pending, Box<Error>)> {
         let first = match (&write.session, &write.idempotency) {
             (Some(session), _) => self
                 .raft_group
@@ -83,10 +91,17 @@ impl Inner {
         };
         let topic_id = self.key.topic_id;
         let mismatch = Error::Table(TableError::RevisionMismatch { revision, topic_id });
+        // No key returns to a revision that the log has passed.
+        let wanted = write.key_condition.and_then(|it| it.revision);
+        let may_hold_later = wanted.is_none_or(|it| it >= i64::from(end));
         match first {
             Some(outcome) => write.respond(placed(outcome, 0)),
+            None if may_hold_later && write.may_repeat() && self.raft_group.notes_refusals() => {
+                return Some((write, Box::new(mismatch)));
+            }
             None => write.fail(Failure::Broker(Box::new(mismatch))),
         }
+        None
     }
 }
 

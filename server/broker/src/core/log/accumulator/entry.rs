@@ -8,7 +8,7 @@ use kelda_machine::partition::{
 };
 use kelda_proto::{
     batch::crc32c,
-    internal::v1::{BatchHeader, PartitionCommand, StageGuard, partition_command},
+    internal::v1::{BatchHeader, KeyCondition, PartitionCommand, StageGuard, partition_command},
     limits::BATCH_RECORDS_MAX,
     v1::Compression,
 };
@@ -17,9 +17,12 @@ use kelda_telemetry::Span;
 use kelda_types::{Offset, TopicId};
 
 use super::queue::Taken;
-use crate::log::{
-    note_history,
-    pending::{Failure, Pending, placed},
+use crate::{
+    Error,
+    log::{
+        note_history,
+        pending::{Failure, Pending, placed},
+    },
 };
 
 /// Uncompressed batches up to this size may be joined.
@@ -45,6 +48,8 @@ pub(super) struct Proposed {
     part: usize,
     /// Records of the part in front of this batch's.
     records_before: u64,
+    /// Why its condition has failed. The entry then lacks its records.
+    refusal: Option<Box<Error>>,
 }
 
 /// What became of an entry.
@@ -57,7 +62,12 @@ pub(super) enum End {
 
 impl Entry {
     /// Puts batches into one command, small ones joined.
-    pub(super) fn build(taken: Taken, append_time_ms: i64, session_bytes_max: Option<u64>) -> Self {
+    pub(super) fn build(
+        taken: Taken,
+        append_time_ms: i64,
+        session_bytes_max: Option<u64>,
+        notes_refusals: bool,
+    ) -> Self {
         if taken
             .batches
             .first()
@@ -70,7 +80,7 @@ impl Entry {
         let mut proposed = Vec::with_capacity(taken.batches.len());
         for pending in taken.batches {
             if !open.last().is_some_and(|last| last.takes(&pending)) {
-                open.push(Open::new(&pending, taken.checked_end));
+                open.push(Open::new(&pending, taken.checked_end, notes_refusals));
             }
             let part = open.len() - 1;
             let records_before = open[part].add(&pending, append_time_ms);
@@ -78,7 +88,19 @@ impl Entry {
                 pending,
                 part,
                 records_before,
+                refusal: None,
             });
+        }
+        for (pending, error) in taken.refused {
+            let mut refusal = Open::new(&pending, None, notes_refusals);
+            refusal.header.is_refused = true;
+            proposed.push(Proposed {
+                pending,
+                part: open.len(),
+                records_before: 0,
+                refusal: Some(error),
+            });
+            open.push(refusal);
         }
         let (batches, parts) = open.into_iter().map(Open::close).unzip();
         let append = partition_command::Append {
@@ -115,6 +137,7 @@ impl Entry {
                 pending,
                 part: batches.len(),
                 records_before: 0,
+                refusal: None,
             });
         }
         let (command, parts) = entry.finish();
@@ -149,7 +172,10 @@ struct Open {
 
 impl Open {
     /// An empty one that `first` may be added to.
-    fn new(first: &Pending, checked_end: Option<Offset>) -> Self {
+    fn new(first: &Pending, checked_end: Option<Offset>, notes_refusals: bool) -> Self {
+        let fenced = first
+            .key_condition
+            .filter(|_| notes_refusals && first.may_repeat());
         Self {
             header: BatchHeader {
                 compression: first.batch.compression.into(),
@@ -165,6 +191,8 @@ impl Open {
                 checked_end_offset: first.key_condition.and(checked_end).map(i64::from),
                 lacks_timestamps: false,
                 source: None,
+                key_condition: fenced.map(encode_condition),
+                is_refused: false,
             },
             parts: Vec::new(),
             bytes: 0,
@@ -212,6 +240,14 @@ impl Open {
         let bytes = joined.freeze();
         let crc32c = crc32c(&bytes);
         (self.header, Part { bytes, crc32c })
+    }
+}
+
+/// As `BatchHeader.key_condition`.
+fn encode_condition(condition: KeyCondition) -> i64 {
+    match condition.revision {
+        Some(revision) => (-3_i64).saturating_sub(revision),
+        None => -1 - i64::from(condition.is_present),
     }
 }
 
@@ -268,6 +304,9 @@ pub(super) async fn respond(
             )) => {
                 gaps.push((batch.pending, *gap));
                 continue;
+            }
+            Some(Outcome::Rejected(Rejection::Refused)) if let Some(error) = batch.refusal => {
+                Err(Failure::Broker(error))
             }
             Some(outcome) => placed(*outcome, batch.records_before),
             None => Err(Failure::Propose(ProposeError::Indefinite)),

@@ -13,6 +13,7 @@ use futures::{
 };
 use kelda_consensus::{PartitionGroup, PartitionView, ProposeError};
 use kelda_machine::times;
+use kelda_proto::internal::v1::{PartitionCommand, partition_command::Command};
 use kelda_types::lock::Locked as _;
 use queue::{Queue, Queued, Round, Taken};
 use refusals::Refusals;
@@ -216,18 +217,25 @@ impl Inner {
                 return Err(End::Refused(taken.batches, error));
             }
             Box::pin(self.check_conditions(&mut taken)).await;
-            if taken.batches.is_empty() {
+            if taken.batches.is_empty() && taken.refused.is_empty() {
                 return Ok(None);
             }
         }
         let session_bytes_max = self.raft_group.session_bytes_max();
+        let notes_refusals = self.raft_group.notes_refusals();
         let Entry {
             term,
-            command,
+            mut command,
             parts,
             batches,
             span,
-        } = Entry::build(taken, self.next_time_ms(view), session_bytes_max);
+        } = Entry::build(
+            taken,
+            self.next_time_ms(view),
+            session_bytes_max,
+            notes_refusals,
+        );
+        self.mark(&mut command);
         let span = span.with_text("messaging.destination.partition.id", &self.key.number);
         let proposing = self.raft_group.propose_in(term, &command, parts);
         let partition = (self.raft_group.group(), self.key.topic_id);
@@ -237,6 +245,13 @@ impl Inner {
                 entry::respond(partition, proposal, batches).await
             })),
             Err(error) => Err(entry::fail(batches, &error)),
+        }
+    }
+
+    /// Lets the partition note the refusals of an entry, once all nodes can.
+    fn mark(&self, command: &mut PartitionCommand) {
+        if let Some(Command::Append(append)) = &mut command.command {
+            append.notes_refusals = self.raft_group.notes_refusals();
         }
     }
 

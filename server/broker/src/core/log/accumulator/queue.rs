@@ -9,7 +9,7 @@ use super::{
     locks::Needed,
     steps::{Step, Steps},
 };
-use crate::log::pending::Pending;
+use crate::{Error, log::pending::Pending};
 
 /// An entry is closed when it has this many bytes; a larger batch is an entry of its own.
 pub(super) const ENTRY_BYTES: usize = 1 << 20;
@@ -57,6 +57,8 @@ pub(super) struct Queued {
 pub(super) struct Taken {
     pub(super) term: u64,
     pub(super) batches: Vec<Pending>,
+    /// Writes whose condition has failed, with the errors that they get once their refusal is committed.
+    pub(super) refused: Vec<(Pending, Box<Error>)>,
     /// The conditions on their keys hold for the records before this offset.
     pub(super) checked_end: Option<Offset>,
     /// No stage up to this number locks their keys.
@@ -70,7 +72,11 @@ impl Taken {
             .batches
             .extract_if(.., |it| it.transaction.is_some())
             .collect();
-        Self { batches, ..*self }
+        Self {
+            batches,
+            refused: Vec::new(),
+            ..*self
+        }
     }
 }
 
@@ -116,6 +122,7 @@ impl Queue {
         Some(Taken {
             term,
             batches: taken,
+            refused: Vec::new(),
             checked_end: None,
             checked_stage_number: 0,
         })

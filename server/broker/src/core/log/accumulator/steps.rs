@@ -160,7 +160,8 @@ impl Inner {
                 Action::Drop => entry.drop_stage(id),
             }
         }
-        let (command, parts) = entry.finish();
+        let (mut command, parts) = entry.finish();
+        self.mark(&mut command);
         let proposal = self.raft_group.propose(&command, parts).await;
         Box::pin(async move {
             let reply = async { entry::reply(self.raft_group.group(), proposal?).await };
