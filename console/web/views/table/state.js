@@ -100,6 +100,6 @@ function indexFigures(partitions) {
         `The index leaves out ${format.plural(misplaced, "record")} in the wrong partition`,
       ),
     partitions.some((it) => it.hasLostRecords) &&
-      notice("bad", "Records are lost, so a key may have an older value"),
+      notice("bad", "Records are lost: see kelda topic compact --accept-loss"),
   ];
 }

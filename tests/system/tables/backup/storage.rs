@@ -98,6 +98,30 @@ async fn a_damaged_carry_is_found_by_the_scrub_and_costs_a_salvage_only_its_reco
     assert!((KEYS - 70..KEYS).contains(&expected.len()), "{report}");
     operator.start_anew().await;
     assert_same(&operator.records("table"), &expected);
+
+    operator.says("kv get table k2", 1, "--accept-loss");
+    operator.says("kv list table", 1, "--accept-loss");
+    operator.ok("kv get table k199");
+    operator.ok("topic compact table --accept-loss");
+    operator.ok("kv get table k2");
+    operator.says(&format!("kv get table k{KEYS}"), 10, "has no key");
+    assert_eq!(operator.ok("consume table").lines().count(), expected.len());
+}
+
+#[tokio::test]
+async fn a_damaged_carry_costs_only_its_own_keys() {
+    let mut operator = Operator::with_table().await;
+    operator.churn_with_mark().await;
+    operator.cluster[0].terminate().await;
+    flip_payload(operator.cluster[0].directory(), MARK);
+    operator.cluster[0].start();
+    operator.cluster.ready().await;
+    let damaged = format!("kv get table k{KEYS}");
+    operator.says(&damaged, 1, "--accept-loss");
+    operator.ok("kv get table k2");
+    operator.ok("topic compact table --accept-loss");
+    operator.says(&damaged, 10, "has no key");
+    assert!((KEYS - 70..KEYS).contains(&operator.ok("kv list table").lines().count()));
 }
 
 /// Runs a scrub on a copy of the stopped node.

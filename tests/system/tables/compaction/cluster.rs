@@ -1,14 +1,15 @@
 //! Passes with three replicas.
 
-use kelda_proto::v1::RecoverPartitionRequest;
+use kelda_proto::v1::{self, RecoverPartitionRequest};
 use support::{
     cluster::{Cluster, channel, operator},
     pages::metric,
     wait::eventually,
 };
+use tonic::transport::Channel;
 
-use super::{begin_pass, read, wait_until, write};
-use crate::tables::fixtures::{TOPIC, compact, create, indexed};
+use super::{begin_pass, offsets, read, wait_until, write};
+use crate::tables::fixtures::{TOPIC, accept_loss, compact, create, indexed, tables};
 
 const REPLICA_BYTES: &str = "kelda_compaction_largest_replica_bytes";
 
@@ -112,4 +113,40 @@ async fn the_survivor_of_a_forced_recovery_compacts_without_its_base() {
         (done.compacted_offset, done.compacted_records),
         (done.end_offset, 1)
     );
+    readers_pass_the_gap_once_it_is_accepted(new, done.end_offset - 1).await;
+}
+
+/// The gap has billions of offsets, and a queue waits in front of it.
+async fn readers_pass_the_gap_once_it_is_accepted(node: &Channel, last: i64) {
+    let get = v1::GetKeyRequest {
+        topic: TOPIC.into(),
+        key: Some("1".into()),
+        topic_id: None,
+    };
+    let code = async || tables(node).get_key(get.clone()).await.unwrap_err().code();
+    assert_eq!(code().await, tonic::Code::DataLoss);
+    let receive = v1::ReceiveRequest {
+        group: "workers".into(),
+        topics: Some(v1::GroupTopics {
+            names: vec![TOPIC.into()],
+            prefix: String::new(),
+        }),
+        ..Default::default()
+    };
+    let lease = async || {
+        let mut groups = v1::group_service_client::GroupServiceClient::new(node.clone());
+        groups
+            .receive(receive.clone())
+            .await
+            .ok()?
+            .into_inner()
+            .leases
+            .pop()
+    };
+    assert!(lease().await.is_none());
+    accept_loss(node).await;
+    assert_eq!(code().await, tonic::Code::NotFound);
+    assert_eq!(offsets(node).await, [last]);
+    let leased = eventually("the queue passes the gap", lease).await;
+    assert_eq!(leased.records[0].offset, last);
 }

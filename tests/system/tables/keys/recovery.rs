@@ -4,8 +4,8 @@ use kelda_proto::v1::{self, ErrorReason, put_key_request::Condition};
 use kelda_server::config::Config;
 use support::{TestNode, config, rot, wait::eventually};
 
-use super::{delete, get, put, refused, request, send};
-use crate::tables::fixtures::{compact, create, describe, indexed};
+use super::{delete, get, put, refused, request, send, streams};
+use crate::tables::fixtures::{TOPIC, accept_loss, compact, create, describe, indexed, tables};
 
 #[tokio::test]
 async fn a_table_deletes_expires_and_compacts_on_a_disk_at_its_floor() {
@@ -79,4 +79,48 @@ async fn damage_costs_no_key_that_was_written_after_it_and_gives_no_old_value() 
     delete(channel, "stale").await;
     refused(get(channel, "stale").await, ErrorReason::KeyNotFound);
     assert!(describe(channel).await.unwrap()[0].has_lost_records);
+}
+
+#[tokio::test]
+async fn after_damage_at_the_end_is_accepted_each_key_has_its_newest_remaining_value() {
+    for (settings, offsets) in [(indexed(), &[1, 3][..]), (streams(), &[0, 1, 3])] {
+        let directory = tempfile::tempdir().unwrap();
+        let config = || config(Some(directory.path()));
+        let node = TestNode::start(config()).await;
+        create(&node.channel, 1, settings).await;
+        let damaged = "7f3a9c1e5b8d2f6a4c0e9b7d, and the rest";
+        for value in ["oldest", "older", damaged] {
+            put(&node.channel, "key", value).await.unwrap();
+        }
+        node.node.shutdown().await;
+        rot::flip_payload(directory.path(), &damaged[..24]);
+        let mut node = TestNode::start(config()).await;
+        let status = get(&node.channel, "key").await.unwrap_err();
+        assert!(status.message().contains("--accept-loss"), "{status:?}");
+
+        accept_loss(&node.channel).await;
+        for _ in 0..2 {
+            assert_eq!(get(&node.channel, "key").await.unwrap().revision, Some(1));
+            refused(get(&node.channel, "other").await, ErrorReason::KeyNotFound);
+            let list = v1::ListKeysRequest {
+                topic: TOPIC.into(),
+                ..Default::default()
+            };
+            let listed = tables(&node.channel).list_keys(list).await.unwrap();
+            assert_eq!(listed.get_ref().entries.len(), 1);
+            let fetch = v1::FetchRequest {
+                topic: TOPIC.into(),
+                ..Default::default()
+            };
+            let read = node
+                .consume()
+                .fetch(fetch)
+                .await
+                .unwrap()
+                .into_inner()
+                .records;
+            assert_eq!(Vec::from_iter(read.iter().map(|it| it.offset)), offsets);
+            node = node.restart(config()).await;
+        }
+    }
 }

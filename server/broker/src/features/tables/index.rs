@@ -63,10 +63,12 @@ pub(super) struct Loaded {
     pub(super) end: Offset,
     pub(super) budget: Arc<Budget>,
     pub(super) misplaced_records: u64,
-    /// The offset after the last lost record.
-    pub(super) lost_before: Offset,
-    /// The last offsets that the only replica cannot read. They may have changed any key that has no later record.
+    /// The last offsets that are lost, or that the only replica cannot read. They may have set any absent key.
     pub(super) damaged: Option<Range<i64>>,
+    /// The last of the second kind.
+    pub(super) unreadable: Option<Range<i64>>,
+    /// Damaged records may have replaced the revisions before this one.
+    certain_from: Offset,
     /// Keys with a tombstone after them, up to `DELETED_MAX`.
     deleted: HashSet<u128>,
     /// The keys and bytes that the budget counts for it.
@@ -98,8 +100,9 @@ impl Loaded {
             end: Offset(0),
             budget,
             misplaced_records: 0,
-            lost_before: Offset(0),
             damaged: None,
+            unreadable: None,
+            certain_from: Offset(0),
             deleted: HashSet::new(),
             charged: (0, 0),
         }
@@ -108,13 +111,18 @@ impl Loaded {
     pub(super) fn trim(&mut self, log_start: Offset) {
         self.keys.trim(log_start);
         self.end = self.end.max(log_start);
-        self.damaged.take_if(|it| it.end <= i64::from(log_start));
+        for range in [&mut self.damaged, &mut self.unreadable] {
+            range.take_if(|it| it.end <= i64::from(log_start));
+        }
     }
 
-    /// Goes on after records that cannot be read.
-    pub(super) fn skip(&mut self, damaged: Range<i64>) {
-        self.end = self.end.max(offset(damaged.end));
-        (self.damaged, self.deleted) = (Some(damaged), HashSet::new());
+    /// Goes on after records that cannot be read, and that may have the keys of earlier ones or not.
+    pub(super) fn skip(&mut self, damaged: Range<i64>, may_replace: bool) {
+        let end = offset(damaged.end);
+        if may_replace {
+            (self.certain_from, self.deleted) = (end, HashSet::new());
+        }
+        (self.end, self.damaged) = (self.end.max(end), Some(damaged));
     }
 
     pub(super) fn delete(&mut self, hash: u128) {
@@ -126,9 +134,7 @@ impl Loaded {
 
     /// Whether a key has this revision for certain.
     pub(super) fn is_certain(&self, revision: Option<Offset>) -> bool {
-        let is_after =
-            |damaged: &Range<i64>| revision.is_some_and(|it| i64::from(it) >= damaged.end);
-        self.damaged.as_ref().is_none_or(is_after)
+        self.damaged.is_none() || revision >= Some(self.certain_from)
     }
 
     fn charge(&mut self, keys: u64, bytes: u64) {
@@ -211,6 +217,14 @@ impl Index {
             self.check(loaded, revision)?;
         }
         Ok(revision)
+    }
+
+    /// Fails if records from this offset on are damaged.
+    pub(super) fn check_from(&self, loaded: &Loaded, from: Offset) -> Result<(), Error> {
+        match &loaded.damaged {
+            Some(damaged) if offset(damaged.end) > from => self.check(loaded, None),
+            _ => Ok(()),
+        }
     }
 
     fn check(&self, loaded: &Loaded, revision: Option<Offset>) -> Result<(), Error> {

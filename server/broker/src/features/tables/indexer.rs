@@ -1,10 +1,11 @@
 //! Reads the log of a replica into its key index. Followers do so too, so that a new leader serves keys at once.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use kelda_machine::{compaction::Source, key_index::KeyIndex};
 use kelda_proto::{
     batch::{self, queue_fields, value_of},
+    internal::v1::compaction_state::Base,
     partitioner::partition_for_key,
     v1::Compression,
 };
@@ -57,7 +58,8 @@ enum Change {
     Delete(u128),
     Keyless,
     Misplaced,
-    Lost,
+    /// The records from this offset on.
+    Lost(Offset),
 }
 
 impl Indexer<'_> {
@@ -80,8 +82,14 @@ impl Indexer<'_> {
     async fn follow(&self) {
         let mut views = self.log.raft_group.watch();
         let first_horizon = views.borrow().tombstone_horizon;
+        let first_base = self.base();
         loop {
             let view = *views.borrow_and_update();
+            // A pass may have removed the damage, or records that were still sound when the index read them.
+            let (base, is_damaged) = (self.base(), self.index.peek(|it| it.damaged.is_some()));
+            if base != first_base && (is_damaged.unwrap_or(false) || base.1.accepts_loss) {
+                return;
+            }
             let from = self.trim(view.log_start).await;
             let changes = self.read(from).await;
             let is_outdated = self.index.peek(|loaded| {
@@ -107,7 +115,11 @@ impl Indexer<'_> {
                 // Retention has overtaken the read.
                 Err(Error::OffsetOutOfRange { .. }) => yield_now().await,
                 Err(error) if let Some(offsets) = error.damaged() => {
-                    self.update(|it| it.skip(offsets));
+                    let may_replace = !self.has_unique_keys(&offsets) || self.base() != first_base;
+                    self.update(|it| {
+                        it.unreadable = Some(offsets.clone());
+                        it.skip(offsets, may_replace);
+                    });
                 }
                 Err(error) => {
                     self.index.change(|it| it.failure = Some(error));
@@ -118,11 +130,35 @@ impl Indexer<'_> {
         }
     }
 
+    /// Tells bases apart. The view shows a new one a moment after the state does.
+    fn base(&self) -> (Offset, Base) {
+        let base = self.log.raft_group.with_state(|it| it.compaction()?.base);
+        (self.log.base_version().end, base.unwrap_or_default())
+    }
+
+    /// Whether these offsets are carries of an ordinary pass, which has left no earlier record of their keys.
+    fn has_unique_keys(&self, offsets: &Range<i64>) -> bool {
+        let (state, raft_group) = (self.log.raft_group.compaction(), &self.log.raft_group);
+        // While a pass is open, the base may still be a restored one.
+        let base = state
+            .base
+            .filter(|_| state.pass_count > 0 && state.pass.is_none());
+        let (start, end) = (offset(offsets.start).0, offset(offsets.end).0);
+        base.is_some_and(|it| {
+            it.keeps_from.is_none() && !it.accepts_loss && offsets.end <= it.end_offset
+        }) && raft_group.with_carries(|rows| {
+            let mut within = rows
+                .iter()
+                .filter(|it| it.end_offset > start && it.start_offset < end);
+            within.all(|it| it.record_count > 0)
+        })
+    }
+
     /// Ends when damaged records can be read again, as after a passing fault of the disk. It waits as long as none are damaged.
     async fn damage_passes(&self) {
         loop {
             let changed = self.index.changed();
-            let Ok(Some(damaged)) = self.index.peek(|it| it.damaged.clone()) else {
+            let Ok(Some(damaged)) = self.index.peek(|it| it.unreadable.clone()) else {
                 changed.await;
                 continue;
             };
@@ -231,7 +267,7 @@ fn changes(
     let mut changes = Vec::new();
     for source in sources {
         if let Source::Lost(offsets) = source {
-            changes.push((Offset(offsets.end.0 - 1), Change::Lost));
+            changes.push((Offset(offsets.end.0 - 1), Change::Lost(offsets.start)));
         }
         source.for_each(|record| {
             let fields = queue_fields(record.encoded);
@@ -262,7 +298,7 @@ fn apply(loaded: &mut Loaded, (offset, change): &(Offset, Change)) {
         Change::Delete(hash) => loaded.delete(hash),
         Change::Keyless => {}
         Change::Misplaced => loaded.misplaced_records += 1,
-        Change::Lost => loaded.lost_before = end,
+        Change::Lost(start) => loaded.skip(start.into()..end.into(), true),
     }
     loaded.end = loaded.end.max(end);
 }

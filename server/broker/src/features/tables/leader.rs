@@ -218,8 +218,7 @@ impl Tables {
                 described.key_count = Some(loaded.keys.key_count().cast_signed());
                 described.index_bytes = loaded.keys.bytes().cast_signed();
                 described.misplaced_records = loaded.misplaced_records.cast_signed();
-                described.has_lost_records |=
-                    loaded.lost_before > loaded.keys.log_start() || loaded.damaged.is_some();
+                described.has_lost_records |= loaded.damaged.is_some();
             });
             // Without an index, the count stays absent.
             let _ = counting.await;

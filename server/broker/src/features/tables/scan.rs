@@ -42,8 +42,11 @@ pub(super) async fn scan(
     let (from, changes) = (Offset(asked.from_offset), Offset(asked.changes_offset));
     let index = log.index();
     let hash = asked.is_exact.then(|| index.hasher.hash(&asked.prefix));
-    let looking = index.current(|it| (it.end, hash.and_then(|hash| it.keys.revision(hash))));
-    let (indexed, revision) = looking.await?;
+    let looking = index.despite_damage(|it| match hash.filter(|_| from < changes) {
+        Some(hash) => index.revision(it, hash).map(|revision| (it.end, revision)),
+        None => index.check_from(it, from).map(|()| (it.end, None)),
+    });
+    let (indexed, revision) = looking.await??;
     let mut next = from;
     let mut needed = if from.0 == 0 { indexed } else { from };
     if asked.is_exact && from < changes {
