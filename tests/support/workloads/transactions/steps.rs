@@ -170,9 +170,13 @@ impl Stepper<'_> {
             request.appends.push(append(EARLY_TOPIC, None, 0));
         }
         match point {
-            Point::Decided => request
-                .conditions
-                .push(ends_at((LATE_TOPIC, 0), self.count(LATE_TOPIC).await)),
+            // Shares without a condition would be staged only after the late node has answered.
+            Point::Decided => {
+                for topic in [LATE_TOPIC, EARLY_TOPIC, PIPE.output] {
+                    let end = self.count(topic).await;
+                    request.conditions.push(ends_at((topic, 0), end));
+                }
+            }
             _ => request.appends.push(append(LATE_TOPIC, None, 0)),
         }
         request

@@ -41,6 +41,35 @@ async fn concurrent_repeats_commit_once_and_only_a_commit_uses_up_the_key() {
 }
 
 #[tokio::test]
+async fn a_late_attempt_of_a_refused_transaction_does_not_commit_even_after_a_crash() {
+    let mut cluster = Cluster::single().await;
+    cluster.create_topic("a", 1, 1).await;
+    let send = async |channel, key| {
+        let request = keyed(key, if_end("a", 1, appending([append("a", 0, &["x"])])));
+        eventually("the outcome is known", async || {
+            match transact(channel, request.clone()).await {
+                Err(status) if status.code() == tonic::Code::Unavailable => None,
+                outcome => Some(outcome),
+            }
+        })
+        .await
+    };
+    let (node, reason) = (
+        &channel(cluster[0].address()),
+        ErrorReason::ExpectedOffsetMismatch,
+    );
+    refused(send(node, "k").await, reason, "conditions[0]");
+    transact(node, appending([append("a", 0, &["first"])]))
+        .await
+        .unwrap();
+    cluster[0].kill();
+    cluster[0].start();
+    cluster.ready().await;
+    refused(send(node, "k").await, reason, "");
+    assert_eq!(offsets(&send(node, "new").await.unwrap()), [1]);
+}
+
+#[tokio::test]
 async fn a_repeat_tells_the_outcome_after_a_restart_and_when_its_topic_is_gone() {
     let directory = tempfile::tempdir().unwrap();
     let node = TestNode::start(config(Some(directory.path()))).await;

@@ -56,6 +56,13 @@ fn put(key: &'static str, value: &str) -> v1::TransactAppend {
 /// The topic stages the records, while another one refuses the transaction.
 async fn abort(node: &TestNode) {
     let mut request = appending([FIRST, LAST, HIDDEN].map(|key| put(key, HIDDEN)));
+    // Without a condition of its own, the topic would wait for the other one.
+    request.conditions.push(v1::TransactCondition {
+        topic: TOPIC.to_owned(),
+        key: Some(HIDDEN.into()),
+        condition: Some(Condition::IfAbsent(true)),
+        ..Default::default()
+    });
     request.conditions.push(v1::TransactCondition {
         topic: "empty".to_owned(),
         partition: Some(0),
@@ -170,7 +177,7 @@ async fn read_keys(node: &TestNode) {
 async fn compact(node: &TestNode) {
     let request = v1::CompactTopicRequest {
         topic: TOPIC.to_owned(),
-        topic_id: None,
+        ..Default::default()
     };
     eventually("the records are in a base", || async {
         let mut service = TableServiceClient::new(node.channel.clone());

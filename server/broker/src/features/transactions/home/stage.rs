@@ -7,11 +7,14 @@ use std::{
 };
 
 use futures::future::{join, join_all};
-use kelda_machine::{table, transaction::RowChange};
+use kelda_machine::{
+    table,
+    transaction::{RowChange, outcome_key},
+};
 use kelda_proto::{
     internal::v1::{
-        GroupReceipt, PartitionReceipt, TransactionId, TransactionPlan, TransactionStages,
-        TransactionSummary,
+        GroupReceipt, PartitionReceipt, StoredOutcome, TransactionId, TransactionKey,
+        TransactionPlan, TransactionStages, TransactionSummary, share_condition::Demand,
     },
     v1::{ErrorReason, TransactResponse},
 };
@@ -22,7 +25,7 @@ use tokio::{
 };
 
 use super::{Open, Tenure, commit::Commit, results, rows::FULL};
-use crate::{Error, TransactionError, random, tenure::ASK_AGAIN};
+use crate::{Error, TableError, TransactionError, random, tenure::ASK_AGAIN};
 
 /// A transaction that is not staged by then is aborted.
 pub(crate) const STAGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,7 +62,10 @@ impl Tenure {
         let (tenure, (caller, staged)) = (Arc::clone(self), oneshot::channel());
         self.spawn(async move {
             let _room = room;
-            let staged = tenure.stage(&plan, began, || caller.is_closed()).await;
+            let mut staged = tenure.stage(&plan, began, || caller.is_closed()).await;
+            if let Some(claim) = &claim {
+                staged = tenure.fence(&claim.key, &plan, staged).await;
+            }
             let commit = |(open, stages)| {
                 Commit {
                     open,
@@ -93,9 +99,14 @@ impl Tenure {
         is_abandoned: impl Fn() -> bool,
     ) -> Result<(Open, TransactionStages), Error> {
         let (begin_time_ms, mut backoff_ms) = (self.now_ms(), BACKOFF_MS.0);
-        // A duplicate job is ordinary, and its aborted bytes would displace waiting jobs. So its record waits for the claim.
+        // A duplicate job is ordinary, and its aborted bytes would stay on the disk. So its record waits for the claim.
         let has_claim = plan.groups.iter().any(|it| it.claim.is_some());
-        let (mut stages, mut contended) = (unnumbered(plan), has_claim.then(BTreeSet::new));
+        // So is a failed condition, so the records for other partitions wait for the conditions.
+        let tested =
+            (0..plan.partitions.len()).filter(|at| !plan.partitions[*at].conditions.is_empty());
+        let mut contended =
+            Some(BTreeSet::from_iter(tested)).filter(|it| has_claim || !it.is_empty());
+        let mut stages = unnumbered(plan);
         loop {
             // Each attempt has its own id, so the late abort of one cannot hit the next.
             let open = self.begin(summary(plan, begin_time_ms));
@@ -121,9 +132,49 @@ impl Tenure {
         }
     }
 
+    /// Makes a failed condition final for all attempts with this key and these items, since an earlier one may still be on its way.
+    /// The refusal is an outcome under another key, so that the request's own stays free for other items.
+    async fn fence(
+        &self,
+        key: &TransactionKey,
+        plan: &TransactionPlan,
+        staged: Result<(Open, TransactionStages), Error>,
+    ) -> Result<(Open, TransactionStages), Error> {
+        let hash = [&key.hash[..], &key.fingerprint.to_be_bytes()].concat();
+        let row = outcome_key(&hash);
+        match (staged, self.row(&row).is_some()) {
+            (Ok((open, stages)), true) => {
+                let id = open.id();
+                drop(open);
+                self.discard(id, &stages).await;
+                let first = plan.partitions.iter().find_map(|it| it.conditions.first());
+                let expected_offset = match first.and_then(|it| it.demand) {
+                    Some(Demand::EndOffset(offset)) => Some(offset),
+                    _ => None,
+                };
+                Err(TableError::RefusedBefore { expected_offset }.into())
+            }
+            (Err(error), false) if may_hold_later(&error, plan) => {
+                let outcome = StoredOutcome {
+                    key: Some(TransactionKey {
+                        hash: hash.into(),
+                        ..*key
+                    }),
+                    end_time_ms: self.now_ms(),
+                    response: Some(TransactResponse::default()),
+                };
+                let put = RowChange::put(row, outcome.encode_to_vec());
+                self.write_when_it_fits(vec![put]).await?;
+                self.keys.keep(&outcome, outcome.end_time_ms);
+                Err(error)
+            }
+            (staged, _) => staged,
+        }
+    }
+
     /// Waits for all participants even after a refusal, or an abort could overtake its stage.
     ///
-    /// Once it is set, `contended` has the indexes of the shares that have met a lock. The others then wait for these and
+    /// Once it is set, `contended` has the indexes of the shares that have conditions or have met a lock. The others then wait for these and
     /// for the input, or each attempt would leave another aborted copy of their records on disk.
     async fn stage_once(
         &self,
@@ -188,6 +239,22 @@ impl Tenure {
 
 fn is_conflict(error: &Error) -> bool {
     error.reason() == ErrorReason::TransactionConflict
+}
+
+/// Whether an error names a failed condition that later writes can make true. Offsets and revisions only rise.
+fn may_hold_later(error: &Error, plan: &TransactionPlan) -> bool {
+    let (reply, item) = (error.reply(), error.item());
+    let mut conditions = plan.partitions.iter().flat_map(|it| &it.conditions);
+    let failed = conditions.find(|it| item == Some(format!("conditions[{}]", it.item)));
+    match (error.reason(), failed.and_then(|it| it.demand)) {
+        (ErrorReason::ExpectedOffsetMismatch, Some(Demand::EndOffset(wanted))) => {
+            reply.get("next_offset") < Some(wanted)
+        }
+        (ErrorReason::RevisionMismatch, Some(Demand::KeyCondition(wanted))) => {
+            wanted.revision.is_none() || reply.get("revision") < wanted.revision
+        }
+        _ => false,
+    }
 }
 
 /// The numbers of all stages, or the refusal that another attempt is least likely to overcome.
