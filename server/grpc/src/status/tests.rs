@@ -122,7 +122,7 @@ fn errors() -> Vec<(Error, &'static str)> {
         (Error::NotDamaged { partition: PartitionNumber(1) },
             "partition 1 of topic __groups is not reset, because it works or its other replicas can repair it: check its number, and start any node that kelda cluster nodes shows as silent"),
         (Error::DamagedRecords { topic: topic(), partition: PartitionNumber(1), offsets: 5..8, damage: Damage::Changed, is_in_tier: false },
-            "the data at offsets 5 to 7 in partition 1 of topic orders fails its checksum, and no other replica has it: continue at offset 8, or set skip_damaged (--skip-damaged of kelda consume or kelda group alter)"),
+            "the data at offsets 5 to 7 in partition 1 of topic orders fails its checksum, and no other replica has it: continue at offset 8, or set skip_damaged (--skip-damaged of kelda consume or kelda group alter); in a table, `kelda topic compact --accept-loss` lets all readers pass"),
         (Error::LimitReached { limit: 50_000 },
             "the limit of 50000 topics or partitions is reached: delete some first"),
         (Error::AccessLimitReached { limit: 10_000 },

@@ -256,7 +256,7 @@ pub enum Error {
         partition: PartitionNumber,
     },
     #[error(
-        "the data at offsets {} to {} in partition {partition} of topic {topic} {damage}{} continue at offset {}, or set skip_damaged (--skip-damaged of kelda consume or kelda group alter)",
+        "the data at offsets {} to {} in partition {partition} of topic {topic} {damage}{} continue at offset {}, or set skip_damaged (--skip-damaged of kelda consume or kelda group alter); in a table, `kelda topic compact --accept-loss` lets all readers pass",
         .offsets.start, .offsets.end - 1, damage_advice(*.is_in_tier), .offsets.end
     )]
     DamagedRecords {
