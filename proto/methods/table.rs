@@ -53,7 +53,7 @@ macro_rules! client_methods { ($macro:ident) => { $macro! {
         ListKeys: Unary list_keys, Revocable, [Consume on topic];
         ListKeyRevisions: Unary list_key_revisions, Revocable, [Consume on topic];
         WatchKeys: Stream watch_keys, Revocable, [Consume on topic];
-        CompactTopic: Unary compact_topic, AuditedWrite, [Manage on topic] audit(topic);
+        CompactTopic: Unary compact_topic, AuditedWrite, [Manage on topic] audit(topic, accept_loss);
         DescribeTable: Unary describe_table, Revocable, [Describe on topic];
     }
     SchemaService(REQUEST_BYTES_MAX) {
