@@ -136,6 +136,8 @@ macro_rules! client_methods { ($macro:ident) => { $macro! {
         GetGroupStats: Unary get_group_stats, Revocable, [in handler] bounds(NAMES[groups]);
     }
     BackupService(REQUEST_BYTES_MAX) {
+        TakeCut: Unary take_cut, AuditedRead, [Backup] bounds(NAMES[topics]) audit();
+        HoldCut: Unary hold_cut, Revocable, [Backup] bounds(PARTITIONS[partitions]);
         ExportGroup: Stream export_group, AuditedRead, [Backup] audit(group);
         BeginRestore: Unary begin_restore, AuditedWrite, [Manage on name]
             bounds(REPLICAS[source.partitions.replicas], STALE_NODES[source.stale_nodes], VERSIONS[schema_versions])

@@ -46,11 +46,35 @@ impl Backups {
         Ok(response)
     }
 
+    /// Takes a cut: offsets and states of consumer groups that have each transaction whole or not at all.
+    pub async fn take_cut(
+        &self,
+        request: v1::TakeCutRequest,
+    ) -> Result<v1::TakeCutResponse, Error> {
+        call!(self, service.take_cut(request))
+    }
+
+    /// Holds the named parts of a cut for 30 seconds, and releases the others.
+    pub async fn hold_cut(&self, request: v1::HoldCutRequest) -> Result<(), Error> {
+        call!(self, service.hold_cut(request)).map(drop)
+    }
+
     /// Returns all pages of a consumer group as of one instant.
     pub async fn export_group(&self, group: &str) -> Result<Vec<v1::GroupExport>, Error> {
+        self.export_group_at(group, 0).await
+    }
+
+    /// Returns all pages of a consumer group as it was in a cut; with 0, as it is now.
+    pub async fn export_group_at(
+        &self,
+        group: &str,
+        cut_id: u64,
+    ) -> Result<Vec<v1::GroupExport>, Error> {
         let called = self.client.call(|channel| {
             let group = group.to_owned();
-            let request = self.client.request(v1::ExportGroupRequest { group });
+            let request = self
+                .client
+                .request(v1::ExportGroupRequest { group, cut_id });
             async move {
                 let mut stream = service(channel).export_group(request).await?.into_inner();
                 let mut pages = Vec::new();

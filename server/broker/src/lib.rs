@@ -143,7 +143,7 @@ pub use tables::{KEYS_PAGE_BYTES_MAX, KeyReader, KeyWatch, KeyWrite, Tables};
 pub use tier::TierConfig;
 pub use topics::{Location, TopicAdmin};
 pub use transactions::participant::Participants;
-pub use transactions::{Transactions, writers::Writers};
+pub use transactions::{Cuts, Transactions, writers::Writers};
 
 /// Groups whose leadership is handed over at a time, how long each may take, and how long all of them.
 const HAND_OVER_AT_ONCE: usize = 64;
@@ -270,6 +270,7 @@ pub struct Broker {
     jobs: Arc<Jobs>,
     writers: Arc<Writers>,
     host: Arc<transactions::home::Host>,
+    cuts: Arc<Cuts>,
 }
 
 impl Broker {
@@ -306,6 +307,11 @@ impl Broker {
     /// Runs transactions.
     pub fn transactions(&self) -> &Arc<Transactions> {
         &self.transactions
+    }
+
+    /// Takes and holds cuts.
+    pub fn cuts(&self) -> &Arc<Cuts> {
+        &self.cuts
     }
 
     /// Serves Kafka's transactions.

@@ -8,7 +8,11 @@ use std::sync::Arc;
 use futures::FutureExt as _;
 use kelda_admission::auth::Mode;
 use kelda_consensus::Groups;
-use tokio::{runtime::Handle, sync::watch, task::JoinSet};
+use tokio::{
+    runtime::Handle,
+    sync::{Mutex, Notify, watch},
+    task::JoinSet,
+};
 
 use super::{
     AccessAdmin, Broker, Config, ConsumerGroups, NodeStatus, Placement, Producer, Quotas, Reader,
@@ -32,7 +36,7 @@ use super::{
     to_the_end::ChangeRunner,
     topics,
     transactions::{
-        Homes, Resident, Transactions,
+        Cuts, Homes, Resident, Transactions,
         home::Host,
         participant::Participants,
         writers::{WriterKeeper, Writers},
@@ -156,7 +160,11 @@ impl Broker {
             authenticator: resources.authenticator.clone(),
         };
         let residents: Vec<Arc<dyn Resident>> = vec![Arc::new(WriterKeeper), Arc::new(scheduler)];
-        let host = Host::new(resources, lookup(), participants(), groups(), residents);
+        let host = shared(Host::new(resources, lookup(), participants(), groups(), residents));
+        let cuts = Cuts {
+            lookup: lookup(), raft_groups: raft_groups(), readiness: readiness(), homes: homes(),
+            host: host(), consumer_groups: groups(), turn: Mutex::new(()), kept: Notify::new(),
+        };
         Self {
             catalog: catalog(),
             authenticator: resources.authenticator.clone(),
@@ -180,7 +188,8 @@ impl Broker {
             transactions: transactions(),
             participants: participants(),
             jobs: Arc::new(Jobs::new(lookup(), homes(), transactions())),
-            host: Arc::new(host),
+            host: host(),
+            cuts: Arc::new(cuts),
         }
     }
 
@@ -237,6 +246,7 @@ impl Broker {
         tasks.spawn_on(Arc::clone(&self.tables).keep_indexes().boxed(), metadata);
         tasks.spawn_on(Arc::clone(&self.tables.compactor).run().boxed(), background);
         tasks.spawn_on(Arc::clone(&self.host).run().boxed(), metadata);
+        tasks.spawn_on(Arc::clone(&self.cuts).sweep().boxed(), background);
         self.consumer_groups.spawn_tasks(tasks, background);
         tasks.spawn_on(Arc::clone(&self.stats).take_snapshots().boxed(), background);
         tasks.spawn_on(

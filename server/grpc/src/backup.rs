@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use kelda_admission::Client;
-use kelda_broker::{Restorer, SchemaAdmin, Throttle, TopicAdmin, may};
+use kelda_broker::{Cuts, Restorer, SchemaAdmin, Throttle, TopicAdmin, may};
 use kelda_proto::v1;
 use kelda_types::TopicId;
 use prost::Message as _;
@@ -21,12 +21,27 @@ use super::{
 /// The calls of backup programs.
 pub(super) struct Backup {
     pub(super) groups: ConsumerGroupService,
+    pub(super) cuts: Arc<Cuts>,
     pub(super) topics: Arc<TopicAdmin>,
     pub(super) restorer: Arc<Restorer>,
     pub(super) schemas: Arc<SchemaAdmin>,
 }
 
 impl BackupService for Backup {
+    async fn take_cut(&self, (proof, request): Call<TakeCut>) -> Reply<TakeCut> {
+        let answer = room_of(&request);
+        let cut = self.cuts.take(&proof, request.into_inner()).boxed().await;
+        if let Ok(cut) = &cut {
+            answer.hold(cut.encoded_len()).await;
+        }
+        respond(cut)
+    }
+
+    async fn hold_cut(&self, (proof, request): Call<HoldCut>) -> Reply<HoldCut> {
+        let held = self.cuts.hold(&proof, request.into_inner()).boxed().await;
+        respond(held.map(|()| v1::HoldCutResponse {}))
+    }
+
     async fn export_group(&self, (proof, request): Call<ExportGroup>) -> Reply<ExportGroup> {
         let caller = self
             .groups
@@ -34,7 +49,7 @@ impl BackupService for Backup {
             .await?;
         let answer = room_of(&request);
         let pages = caller
-            .export(&proof)
+            .export(&proof, request.get_ref().cut_id)
             .await
             .map_err(|error| status(&error))?;
         let responses = pages.then(move |page| {

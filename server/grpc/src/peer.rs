@@ -11,14 +11,15 @@ use kelda_consensus::{
 };
 use kelda_proto::codec::GuardedCodec;
 use kelda_proto::internal::v1::{
-    ChangeCatalogRequest, ChangeCatalogResponse, CoordinateRequest, CoordinateResponse,
-    ForwardRequest, ForwardResponse, GetOverviewRequest, GetOverviewResponse, HandOverRequest,
-    HandOverResponse, HeartbeatRequest, HeartbeatResponse, HomeRequest, HomeResponse,
-    InspectReplicasRequest, InspectReplicasResponse, IntroduceRequest, IntroduceResponse,
-    JoinRequest, JoinResponse, LeftOutRequest, LeftOutResponse, MeasureRequest, MeasureResponse,
-    RaftRequest, RaftResponse, ReadEachRequest, ReadEachResponse, ReadRequest, ReadResponse,
-    ReportRequest, ReportResponse, RestoreRequest, RestoreResponse, ShareRequest, ShareResponse,
-    TableRequest, TableResponse, TrimRequest, TrimResponse, VerifyRequest, VerifyResponse,
+    ChangeCatalogRequest, ChangeCatalogResponse, CoordinateRequest, CoordinateResponse, CutRequest,
+    CutResponse, ForwardRequest, ForwardResponse, GetOverviewRequest, GetOverviewResponse,
+    HandOverRequest, HandOverResponse, HeartbeatRequest, HeartbeatResponse, HomeRequest,
+    HomeResponse, InspectReplicasRequest, InspectReplicasResponse, IntroduceRequest,
+    IntroduceResponse, JoinRequest, JoinResponse, LeftOutRequest, LeftOutResponse, MeasureRequest,
+    MeasureResponse, RaftRequest, RaftResponse, ReadEachRequest, ReadEachResponse, ReadRequest,
+    ReadResponse, ReportRequest, ReportResponse, RestoreRequest, RestoreResponse, ShareRequest,
+    ShareResponse, TableRequest, TableResponse, TrimRequest, TrimResponse, VerifyRequest,
+    VerifyResponse,
     coordinate_response::Answer,
     forward_response::{Outcome, outcome},
     home_response, introduce_response, raft_request,
@@ -266,6 +267,11 @@ impl PeerApi {
             error: Some(item(&error)),
             ..TrimResponse::default()
         })))
+    }
+
+    async fn cut(&self, request: Request<CutRequest>) -> Answered<CutResponse> {
+        let stepping = self.broker()?.cuts().step_here(request.into_inner());
+        Ok(Response::new(stepping.await))
     }
 
     async fn verify(&self, request: Request<VerifyRequest>) -> Answered<VerifyResponse> {

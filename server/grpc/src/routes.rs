@@ -112,6 +112,7 @@ fn contract(
     let backup = Backup {
         groups: groups.clone(),
         topics: Arc::clone(broker.topics()),
+        cuts: Arc::clone(broker.cuts()),
         restorer: Arc::clone(broker.restorer()),
         schemas: Arc::clone(broker.schemas()),
     };

@@ -1,6 +1,6 @@
 //! A table: the rows of consumer groups or of transactions, as the newest write of each left it. It knows nothing of what they mean.
 
-use std::{collections::BTreeMap, ops::Bound};
+use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 use bytes::Bytes;
 use kelda_proto::internal::v1::{TableRow, TableSnapshot, TableWrite};
@@ -13,10 +13,10 @@ pub(crate) const FRAMING_BYTES: usize = 16;
 /// The rows of one consumer group, by key.
 pub type Rows = BTreeMap<Bytes, Bytes>;
 
-/// See the module.
+/// See the module. A clone shares the rows of each consumer group until they change, so it is quick even with large queues.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
-    groups: BTreeMap<String, Rows>,
+    groups: BTreeMap<String, Arc<Rows>>,
     bytes: usize,
 }
 
@@ -47,8 +47,9 @@ impl Table {
         let size = |value: &Bytes| key.len() + value.len() + FRAMING_BYTES;
         let rows = self.groups.entry(group.to_owned()).or_insert_with(|| {
             self.bytes += group.len() + FRAMING_BYTES;
-            Rows::new()
+            Arc::default()
         });
+        let rows = Arc::make_mut(rows);
         self.bytes += value.as_ref().map_or(0, size);
         let old = match value {
             Some(value) => rows.insert(Bytes::copy_from_slice(key), value),
@@ -69,7 +70,7 @@ impl Table {
 
     /// The rows of a consumer group that has any.
     pub fn rows(&self, group: &str) -> Option<&Rows> {
-        self.groups.get(group)
+        self.groups.get(group).map(Arc::as_ref)
     }
 
     /// The consumer groups whose name starts with `prefix` and comes after `after`, in order.
@@ -84,7 +85,8 @@ impl Table {
             Bound::Excluded(after)
         };
         let groups = self.groups.range::<str, _>((start, Bound::Unbounded));
-        groups.take_while(move |(name, _)| name.starts_with(prefix))
+        let groups = groups.take_while(move |(name, _)| name.starts_with(prefix));
+        groups.map(|(name, rows)| (name, rows.as_ref()))
     }
 
     /// All rows.

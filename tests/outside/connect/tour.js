@@ -64,6 +64,8 @@ async function offsets({ call }, topic) {
 async function backup({ call }, topic) {
   const [name, restoreId] = [`${topic}-copy`, UINT64];
   const group = `${topic}-log`;
+  await call("TakeCut", { topics: [topic] }, {});
+  await call("HoldCut", { cutId: UINT64 }, {});
   const [{ page }] = await call("ExportGroup", { group }, [{ page: { group } }]);
   await call("DeleteGroup", { group }, {});
   const { topic: source } = await call("GetTopic", { name: topic }, { topic: { name: topic } });

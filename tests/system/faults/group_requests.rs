@@ -53,7 +53,7 @@ pub(super) fn about_groups(call: &str, next: u64) -> Vec<u8> {
             }),
             ..Default::default()
         }),
-        "ExportGroup" => framed(&v1::ExportGroupRequest { group }),
+        "ExportGroup" => framed(&v1::ExportGroupRequest { group, cut_id: 0 }),
         // The coordinator refuses it.
         "Settle" => framed(&settle(
             &v1::GroupRecords {

@@ -18,6 +18,7 @@ use crate::groups::{
 async fn export(node: &TestNode) -> Result<Vec<v1::GroupExport>, Status> {
     let request = v1::ExportGroupRequest {
         group: GROUP.to_owned(),
+        cut_id: 0,
     };
     let stream = BackupServiceClient::new(node.channel.clone())
         .export_group(request)

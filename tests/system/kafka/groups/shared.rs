@@ -248,6 +248,7 @@ fn backups(node: &TestNode) -> BackupServiceClient<Channel> {
 async fn export(node: &TestNode) -> v1::ImportGroupRequest {
     let export = v1::ExportGroupRequest {
         group: GROUP.to_owned(),
+        cut_id: 0,
     };
     let pages = backups(node).export_group(export).await.unwrap();
     v1::ImportGroupRequest {

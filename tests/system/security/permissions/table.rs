@@ -99,6 +99,8 @@ pub(super) fn rows() -> Vec<Row> {
         rpc("Stats/GetClusterStats", "describe cluster", &()),
         rpc("Stats/GetTopicStats", "", &()),
         rpc("Stats/GetGroupStats", "", &()),
+        rpc("Backup/TakeCut", "backup cluster", &()),
+        rpc("Backup/HoldCut", "backup cluster", &()),
         rpc("Backup/ExportGroup", "backup cluster", &message!(ExportGroupRequest, group: "mail")),
         rpc("Backup/BeginRestore", "manage topic gone", &message!(BeginRestoreRequest, name: "gone")),
         rpc("Backup/BeginRestore", "manage topic x.dlq, manage group x", &message!(BeginRestoreRequest, name: "x.dlq")),

@@ -4,6 +4,7 @@
 
 pub(super) mod accumulator;
 pub(super) mod cold;
+pub(super) mod holds;
 pub(super) mod keys;
 pub(super) mod pending;
 mod states;

@@ -169,11 +169,16 @@ impl Turn<'_> {
             end_offset: seen.view.end.into(),
             ..Deletion::default()
         };
-        let needs = compactor.consumer_groups.needs(&records).await.map_err(|error| {
+        let mut needs = compactor.consumer_groups.needs(&records).await.map_err(|error| {
             tracing::warn!(%error, "compaction waits, since not all consumer groups can be asked");
             *compactor.unanswered.locked() = Some(Instant::now());
             Stop::Held(CompactionHold::ConsumerGroup)
         })?;
+        // A base that passes a cut would lack the values of that moment. But only a pass frees the space of a table.
+        if compactor.storage.takes_records() {
+            let ends = log.holds().current().into_iter().map(|it| it.end);
+            needs.unsettled_offset = ends.fold(needs.unsettled_offset, i64::min);
+        }
         Ok(survey(log, seen, needs, compactor.clock.now_ms()).await?)
     }
 

@@ -14,6 +14,7 @@ use kelda_machine::{
     Invalid,
     catalog::Catalog,
     consumer_group::{Export, imported_letters, imported_topic},
+    protocol::FOURTH,
 };
 use kelda_proto::{
     internal::v1::GroupImport,
@@ -32,10 +33,11 @@ use crate::{Cost, Error, Proof, Throttled, blocking::run_blocking, may, timing::
 pub(super) const EXPORTS_MAX: usize = 4;
 
 impl ConsumerGroupCaller<may::DescribeGroup> {
-    /// The pages of the consumer group as it is now.
+    /// The pages of the consumer group in a cut; with 0, as it is now.
     pub async fn export(
         &self,
         _: &Proof<may::Backup>,
+        cut_id: u64,
     ) -> Result<BoxStream<'static, Result<GroupExport, Error>>, Error> {
         self.gateway.check_upgraded()?;
         // Without a topic, it counts only as a request.
@@ -52,7 +54,12 @@ impl ConsumerGroupCaller<may::DescribeGroup> {
                 limit: "exports of consumer groups",
             });
         };
-        let stored = self.call(&ExportGroupRequest::default()).await?;
+        // An older coordinator would ignore the cut.
+        if cut_id != 0 {
+            self.gateway.lookup.require_protocol(FOURTH).await?;
+        }
+        let group = String::new();
+        let stored = self.call(&ExportGroupRequest { group, cut_id }).await?;
         let (name, catalog) = (self.group().to_owned(), self.gateway.catalog.view());
         let failed = move |error: Invalid| Error::Internal {
             detail: format!("consumer group {name} cannot be exported: {error}"),

@@ -129,7 +129,16 @@ impl Deleter {
         if self.directory.borrow().topic(&log.topic).ok()?.config != candidate.config {
             return None;
         }
-        let end_offset = candidate.end_offset(hold, &self.holds_changed);
+        let mut end_offset = candidate.end_offset(hold, &self.holds_changed);
+        // A cut needs the records that were settled after it, unless the producers will soon need their space.
+        let limit = candidate.config.retention_bytes.unwrap_or(u64::MAX);
+        if deletion.keep_until_settled
+            && !is_filling(log, limit.saturating_add(limit / 2))
+            && self.storage.takes_records()
+        {
+            let starts = log.holds().current().into_iter().map(|it| it.start);
+            end_offset = starts.fold(end_offset, i64::min);
+        }
         let has_trimmed = candidate.trim(offset(end_offset)).await;
         if deletion.keep_until_settled {
             let start_bytes = start_bytes(log).await.unwrap_or(0);

@@ -166,7 +166,9 @@ impl Round<'_> {
 /// Only administrators and backups may make these calls, and those see everything.
 fn is_never_granted(method: &str) -> bool {
     let is_about_caller = ["Auth/WhoAmI", "Auth/CheckPermission"].contains(&method);
-    (method.starts_with("Auth/") && !is_about_caller) || method == "Backup/ExportGroup"
+    let is_of_backups =
+        ["Backup/TakeCut", "Backup/HoldCut", "Backup/ExportGroup"].contains(&method);
+    (method.starts_with("Auth/") && !is_about_caller) || is_of_backups
 }
 
 #[test]

@@ -146,6 +146,8 @@ pub(super) static REQUESTS: &[Request] = &[
     request("Stats/GetTopicStats", 2, r#"{"topics": ["<topic>", "<second topic>"], "withHistory": true}"#),
     request("Stats/GetGroupStats", 1, r#"{"groups": ["<group>"], "withHistory": true}"#),
 
+    request("Backup/TakeCut", 1, r#"{"topics": ["<topic>"]}"#),
+    request("Backup/HoldCut", 1, r#"{"cutId": 1}"#),
     request("Backup/ExportGroup", 1, r#"{"group": "<group>"}"#),
     request("Backup/BeginRestore", 1, r#"{"name": "<topic>", "restoreId": 1, "source": {"id": 1, "partitionCount": 1, "createTime": "2020-01-01T00:00:00Z"}}"#),
     request("Backup/RestoreRecords", 1, r#"{"topic": "<topic>", "topicId": <closed id>, "noRecords": true}"#),

@@ -9,24 +9,38 @@ use kelda_proto::{
 };
 
 use super::{
-    Coordinator, calls::ConsumerGroupCall, context::CoordinatorContext, dispatch::Serve,
+    Coordinator,
+    calls::ConsumerGroupCall,
+    context::{CoordinatorContext, Snapshots},
+    dispatch::Serve,
     running::Running,
 };
-use crate::{Error, consumer_groups::wire::Header};
+use crate::{ConsumerGroups, Error, consumer_groups::wire::Header};
+
+impl ConsumerGroups {
+    pub(crate) fn snapshots(&self) -> &Snapshots {
+        &self.coordinators.snapshots
+    }
+}
 
 /// The table has all that any client was told, so the consumer group need not be loaded.
 impl Serve for ExportGroupRequest {
     async fn serve(
         &self,
         coordinator: &Coordinator,
-        _: &Arc<CoordinatorContext>,
+        context: &Arc<CoordinatorContext>,
         header: Header<'_>,
     ) -> Result<TableWrite, Error> {
         let (tenure, group) = (
             coordinator.tenure().await?,
             header.consumer_group.to_owned(),
         );
-        let table = tenure.table.table();
+        let (now, kept) = (tenure.table.table(), context.snapshots.get(self.cut_id));
+        let table = match self.cut_id {
+            0 => Some(&*now),
+            _ => kept.as_ref().and_then(|it| it.get(&header.partition)),
+        };
+        let table = table.ok_or_else(|| Error::invalid("cut_id", "is not held: take a new cut"))?;
         let Some(rows) = table.rows(&group) else {
             return Err(Error::Group {
                 group,

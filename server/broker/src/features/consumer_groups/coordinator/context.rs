@@ -1,10 +1,13 @@
 //! The parts of the broker that coordinators use.
 
-use std::sync::{Arc, atomic::AtomicUsize};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::AtomicUsize},
+};
 
 use kelda_admission::auth::Mode;
 use kelda_consensus::{CatalogGroup, CatalogView, Groups};
-use kelda_machine::consumer_group::ClockDoubt;
+use kelda_machine::{consumer_group::ClockDoubt, table::Table};
 use kelda_telemetry::Metrics;
 use kelda_types::{NodeId, PartitionNumber};
 use tokio::{sync::Notify, time::timeout};
@@ -12,8 +15,11 @@ use tokio::{sync::Notify, time::timeout};
 use super::misfits::Misfits;
 use crate::{
     Error, Quotas, Reader, age::AgeClock, consumer_groups::dead_letters::write::DeadLetterWriter,
-    route::Router, timing::CATCH_UP_TIMEOUT,
+    log::holds::Holds, route::Router, timing::CATCH_UP_TIMEOUT,
 };
+
+/// For each cut, the tables that this node has coordinated, by their partition.
+pub(crate) type Snapshots = Holds<Arc<BTreeMap<i32, Table>>>;
 
 /// All coordinators of a node share one.
 pub(crate) struct CoordinatorContext {
@@ -31,6 +37,7 @@ pub(crate) struct CoordinatorContext {
     age: AgeClock,
     /// Notified when a table has a stage after a write.
     pub(super) staged: Notify,
+    pub(super) snapshots: Snapshots,
 }
 
 impl CoordinatorContext {
@@ -53,6 +60,7 @@ impl CoordinatorContext {
             misfits: Misfits::default(),
             age: AgeClock::new(raft_groups.peers().clocks().clone()),
             staged: Notify::new(),
+            snapshots: Snapshots::default(),
             catalog,
             raft_groups,
             router,

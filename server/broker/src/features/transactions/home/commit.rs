@@ -82,8 +82,10 @@ impl Tenure {
         let id = decision.transaction.unwrap_or_default();
         let entry = Entry::new(decision.summary.unwrap_or_default());
         self.running.locked().resume(id, entry);
+        let mut open = Open::new(self, id);
+        open.pass = Some(self.host.gate.enter_at_once());
         let commit = Commit {
-            open: Open::new(self, id),
+            open,
             stages: decision.stages.unwrap_or_default(),
             appends: decision.appends,
             claim: decision.key.and_then(|key| self.try_claim(&key).ok()),
@@ -108,7 +110,7 @@ impl Commit {
     }
 
     async fn drive(
-        self,
+        mut self,
         tenure: Arc<Tenure>,
         with: Vec<RowChange>,
         caller: oneshot::Sender<Outcome>,
@@ -116,6 +118,9 @@ impl Commit {
         let (id, mut starts) = (self.open.id(), Starts::new());
         let mut next = tenure.running.locked().step(id);
         while let Some(step) = next {
+            if step == Step::PublishPartitions && self.open.pass.is_none() {
+                self.open.pass = Some(tenure.host.gate.enter().await);
+            }
             match step {
                 Step::Stage => {}
                 Step::Decide => {
@@ -127,6 +132,7 @@ impl Commit {
                 Step::PublishPartitions => starts = self.publish_partitions(&tenure).await,
                 Step::PublishGroups => {
                     self.publish_groups(&tenure, &starts).await;
+                    self.open.pass = None;
                     *tenure.last_commit.locked() = Instant::now();
                 }
                 Step::DeleteRow => return self.finish(&tenure, &starts, caller).await,

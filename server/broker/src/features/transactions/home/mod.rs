@@ -1,9 +1,10 @@
 //! A home: the leader of one partition of `__transactions~state`.
 //!
 //! While its node leads, it holds a [`Tenure`]. `stage.rs` takes a transaction up to its decision, and `commit.rs` from there to
-//! its end. `rows.rs` commits the rows of all of them, and `keys.rs` answers repeats.
+//! its end. `rows.rs` commits the rows of all of them, `keys.rs` answers repeats, and `gate.rs` pauses them for a cut.
 
 mod commit;
+mod gate;
 mod keys;
 mod metrics;
 mod open;
@@ -68,6 +69,7 @@ pub(crate) struct Host {
     room: Arc<Semaphore>,
     room_bytes: usize,
     metrics: HomeMetrics,
+    pub(super) gate: Arc<gate::Gate>,
 }
 
 impl Replica {
@@ -108,6 +110,7 @@ impl Host {
             metrics: HomeMetrics::new(&lookup, resources.metrics.instruments()),
             room: Arc::new(Semaphore::new(room_bytes)),
             room_bytes,
+            gate: Arc::default(),
             lookup,
             participants,
             consumer_groups,

@@ -13,7 +13,7 @@ use kelda_proto::{
 use kelda_types::lock::Locked as _;
 use tokio::sync::watch;
 
-use super::Tenure;
+use super::{Tenure, gate::Pass};
 use crate::{Error, tenure::ASK_AGAIN};
 
 /// Most transactions in a list.
@@ -54,6 +54,7 @@ fn shortened(mut summary: TransactionSummary) -> TransactionSummary {
 pub(crate) struct Open {
     pub(super) tenure: Weak<Tenure>,
     id: TransactionId,
+    pub(super) pass: Option<Pass>,
 }
 
 impl Open {
@@ -61,6 +62,7 @@ impl Open {
         Self {
             tenure: Arc::downgrade(tenure),
             id,
+            pass: None,
         }
     }
 

@@ -13,8 +13,9 @@ use kelda_machine::{
 };
 use kelda_proto::{
     internal::v1::{
-        GroupReceipt, PartitionReceipt, StoredOutcome, TransactionId, TransactionKey,
-        TransactionPlan, TransactionStages, TransactionSummary, share_condition::Demand,
+        GroupReceipt, PartitionReceipt, PartitionShare, StoredOutcome, TransactionId,
+        TransactionKey, TransactionPlan, TransactionStages, TransactionSummary,
+        share_condition::Demand,
     },
     v1::{ErrorReason, TransactResponse},
 };
@@ -109,7 +110,11 @@ impl Tenure {
         let mut stages = unnumbered(plan);
         loop {
             // Each attempt has its own id, so the late abort of one cannot hit the next.
-            let open = self.begin(summary(plan, begin_time_ms));
+            let mut open = self.begin(summary(plan, begin_time_ms));
+            // It must not wait at the gate with its lock: a pause waits for the publishes that need that lock.
+            if plan.partitions.iter().any(locks_end) {
+                open.pass = Some(self.host.gate.enter().await);
+            }
             let id = open.id();
             let error = match timeout_at(
                 began + STAGE_TIMEOUT,
@@ -235,6 +240,11 @@ impl Tenure {
         );
         let _ = timeout(DISCARD_TIMEOUT, join(partitions, groups)).await;
     }
+}
+
+fn locks_end(share: &PartitionShare) -> bool {
+    let mut demands = share.conditions.iter().map(|it| &it.demand);
+    share.ordered || demands.any(|it| matches!(it, Some(Demand::EndOffset(_))))
 }
 
 fn is_conflict(error: &Error) -> bool {

@@ -26,6 +26,8 @@ use crate::{
 pub(crate) struct Tenure {
     leadership: Leadership,
     number: PartitionNumber,
+    /// No other tenure has it.
+    pub(crate) id: u64,
     pub(super) host: Arc<Host>,
     pub(super) running: Mutex<Home<Entry>>,
     /// When a transaction was last committing. The tenure before may have finished one just before this one began.
@@ -50,10 +52,12 @@ impl Tenure {
         leadership: Leadership,
     ) -> Result<Arc<Self>, Error> {
         // Terms and indexes may repeat after a forced recovery, so they cannot name a tenure.
-        let running = Home::new(number.0.cast_unsigned(), random()?);
+        let id = random()?;
+        let running = Home::new(number.0.cast_unsigned(), id);
         let tenure = Arc::new(Self {
             leadership,
             number,
+            id,
             host,
             running: Mutex::new(running),
             last_commit: Mutex::new(Instant::now()),
