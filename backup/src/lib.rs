@@ -17,7 +17,7 @@ mod task;
 mod verify;
 
 pub use access::AccessSkipped;
-pub use create::{CreateOptions, Created, create};
+pub use create::{CreateOptions, Created, NoCut, create};
 pub use error::{Damage, Error};
 pub use format::manifest::{Gap, GapCause};
 pub use list::{Listed, Summary, list};

@@ -94,6 +94,10 @@ impl Copier<'_> {
         let mut is_empty = true;
         while next < self.range.end.max(base_end_max) {
             if next >= self.range.end {
+                // A base that has waited for the cut ends with it.
+                if !self.log.is_compacted(next..base_end_max).await? {
+                    break;
+                }
                 self.extend(base_end_max)?;
             }
             self.count(next);

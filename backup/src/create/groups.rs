@@ -1,4 +1,4 @@
-//! Copies the consumer groups, each as of one instant.
+//! Copies the consumer groups, all as of a cut, or each as of one instant.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kelda_proto::v1::{ErrorReason, GroupExport};
@@ -21,8 +21,12 @@ pub(super) async fn copy(
     run: &Run<'_>,
     earlier: &Earlier,
     manifest: &mut Manifest,
+    cut_id: u64,
 ) -> Result<(), Error> {
-    if run.unless_skipped(copy_all(run, manifest).await)?.is_some() {
+    if run
+        .unless_skipped(copy_all(run, manifest, cut_id).await)?
+        .is_some()
+    {
         return Ok(());
     }
     // The cluster lists all consumer groups or none. An older state repeats records, but skips none.
@@ -36,11 +40,11 @@ pub(super) async fn copy(
     Ok(())
 }
 
-async fn copy_all(run: &Run<'_>, manifest: &mut Manifest) -> Result<(), Error> {
+async fn copy_all(run: &Run<'_>, manifest: &mut Manifest, cut_id: u64) -> Result<(), Error> {
     let listed = run.client.groups().list_with_damage("").await;
     let listed = listed.map_err(Error::cannot("list the consumer groups"))?;
     let groups = listed.groups.iter().enumerate();
-    let copying = groups.map(|(number, it)| copy_one(run, manifest, &it.name, number));
+    let copying = groups.map(|(number, it)| copy_one(run, manifest, &it.name, number, cut_id));
     let copied: Vec<_> = stream::iter(copying)
         .buffered(GROUPS_AT_ONCE)
         .try_collect()
@@ -50,14 +54,15 @@ async fn copy_all(run: &Run<'_>, manifest: &mut Manifest) -> Result<(), Error> {
     Ok(())
 }
 
-/// Nothing if it is deleted by now.
+/// Nothing if it is deleted by now, or younger than the cut.
 async fn copy_one(
     run: &Run<'_>,
     manifest: &Manifest,
     name: &str,
     number: usize,
+    cut_id: u64,
 ) -> Result<Option<Group>, Error> {
-    let pages = match run.client.backups().export_group(name).await {
+    let pages = match run.client.backups().export_group_at(name, cut_id).await {
         Err(error) if error.reason() == Some(ErrorReason::UnknownGroup) => return Ok(None),
         pages => pages.map_err(Error::cannot(format!("export consumer group {name}")))?,
     };

@@ -1,9 +1,10 @@
-//! Makes a backup: consumer groups first, then the records up to the ends of that moment, and the manifest last.
+//! Makes a backup: takes a `cut`, copies its consumer groups and its records, and writes the manifest last.
 //!
-//! In this order no consumer group refers to a record that the backup lacks. `reuse` finds the segments that earlier runs have
-//! written, whether they finished or not, and `copier` copies the rest.
+//! Without a cut, it finds the ends after the consumer groups, so none of those refers to a record that the backup lacks. `reuse`
+//! finds the segments that earlier runs have written, whether they finished or not, and `copier` copies the rest.
 
 mod copier;
+mod cut;
 mod groups;
 pub(crate) mod log;
 mod partition;
@@ -18,15 +19,20 @@ use std::{sync::Arc, time::Instant};
 
 use chrono::DateTime;
 use kelda_client::Client;
-use kelda_proto::v1::AuthMode;
+use kelda_proto::v1::{AuthMode, ErrorReason};
 use serde::Serialize;
 use tokio::sync::Semaphore;
 
-use self::reuse::{Earlier, Origin};
+pub use self::cut::NoCut;
+use self::{
+    cut::Cut,
+    reuse::{Earlier, Origin},
+    topics::Ends,
+};
 use crate::{
     AccessSkipped, Error, Meter, Store, Summary, access,
     format::{
-        manifest::{Encoded, Manifest},
+        manifest::{Encoded, Manifest, Transactions},
         names,
     },
     store::{
@@ -34,6 +40,9 @@ use crate::{
         random,
     },
 };
+
+/// Most cuts for one backup. Each further one shares the segments that are copied by then.
+const CUTS_MAX: u32 = 3;
 
 /// What to back up, and how.
 pub struct CreateOptions {
@@ -70,12 +79,16 @@ pub struct Created {
     pub replaced_archived_objects: usize,
     /// Whether the schedules are those of the previous backup, since the cluster could not list them.
     pub schedules_unavailable: bool,
+    /// Why it is not of one moment, if transactions have committed meanwhile.
+    pub no_cut: Option<NoCut>,
 }
 
 /// What all steps of one run share.
 struct Run<'a> {
     /// Of the new backup.
     id: String,
+    /// How many runs have given their cut up.
+    failures: u32,
     client: &'a Client,
     store: &'a Store,
     options: &'a CreateOptions,
@@ -98,16 +111,24 @@ pub async fn create(
     let work = async {
         let ids = store.ids().await?;
         let now = DateTime::from_timestamp_millis(options.now_ms).unwrap_or_default();
-        let run = Run {
-            id: names::backup_id(now, ids.last().map(String::as_str), random() as u16),
-            client,
-            store,
-            options,
-            meter,
-            mode,
-            uploads: Arc::new(Semaphore::new(store.writes_at_once())),
-        };
-        run.back_up(&ids, &lock).await
+        let mut failures = 0;
+        loop {
+            // With a new id, since writes of the last run may still be on their way.
+            let run = Run {
+                id: names::backup_id(now, ids.last().map(String::as_str), random() as u16),
+                failures,
+                client,
+                store,
+                options,
+                meter,
+                mode,
+                uploads: Arc::new(Semaphore::new(store.writes_at_once())),
+            };
+            if let Some(created) = run.back_up(&ids, &lock).await? {
+                return Ok(created);
+            }
+            failures += 1;
+        }
     };
     lock.hold(meter, Box::pin(work)).await
 }
@@ -132,7 +153,62 @@ impl Run<'_> {
         Ok(!origin.folders.is_empty() && !folders.any(|it| origin.folders.contains(&it)))
     }
 
-    async fn back_up(&self, ids: &[String], lock: &Lock<'_>) -> Result<Created, Error> {
+    /// Copies the consumer groups and the records. Returns the topics that it left out, and why the copy is not of one moment.
+    /// Nothing if another cut may do better.
+    async fn copy_state(
+        &self,
+        earlier: &Earlier,
+        manifest: &mut Manifest,
+    ) -> Result<Option<(Vec<String>, Option<NoCut>)>, Error> {
+        let began = Instant::now();
+        let taken = match self.failures {
+            ..CUTS_MAX => Box::pin(Cut::take(self.client, &manifest.selection)).await,
+            _ => Err(NoCut::Unavailable),
+        };
+        let (skipped, cause) = if let Ok(Some(cut)) = &taken {
+            let copying = Box::pin(self.copy_cut(earlier, manifest, cut));
+            let Some(skipped) = cut.hold(self.client, copying).await? else {
+                return Ok(None);
+            };
+            manifest.transactions = Some(Transactions::Quiet);
+            if cut.is_passed(manifest) {
+                let found = transactions::since(self.client, began).await;
+                manifest.transactions = found.or(Some(Transactions::Committing));
+            }
+            (skipped, NoCut::Overtaken)
+        } else {
+            let began = Instant::now();
+            groups::copy(self, earlier, manifest, 0).await?;
+            let skipped = topics::copy(self, earlier, manifest, Ends::Now { began }).await?;
+            // Without an error, the first transaction of the cluster came just now.
+            (
+                skipped,
+                taken.as_ref().err().copied().unwrap_or(NoCut::Busy),
+            )
+        };
+        let is_torn = manifest.transactions == Some(Transactions::Committing);
+        let tries_again = is_torn && taken.is_ok() && self.failures + 1 < CUTS_MAX;
+        Ok((!tries_again).then(|| (skipped, is_torn.then_some(cause))))
+    }
+
+    /// Nothing if a coordinator has lost the cut.
+    async fn copy_cut(
+        &self,
+        earlier: &Earlier,
+        manifest: &mut Manifest,
+        cut: &Cut,
+    ) -> Result<Option<Vec<String>>, Error> {
+        match groups::copy(self, earlier, manifest, cut.id).await {
+            Err(error) if error.reason() == Some(ErrorReason::InvalidField) => return Ok(None),
+            copied => copied?,
+        }
+        topics::copy(self, earlier, manifest, Ends::Of(cut))
+            .await
+            .map(Some)
+    }
+
+    /// Nothing if it must begin again.
+    async fn back_up(&self, ids: &[String], lock: &Lock<'_>) -> Result<Option<Created>, Error> {
         let mut manifest = Manifest {
             id: self.id.clone(),
             start_time_ms: self.options.now_ms,
@@ -156,9 +232,10 @@ impl Run<'_> {
         let quotas = quotas.map_err(Error::cannot("list the quotas"))?;
         let stored = quotas.into_iter().filter(|it| !it.from_configuration);
         manifest.quotas = stored.filter_map(|it| it.quota.map(Encoded)).collect();
-        let began = Instant::now();
-        groups::copy(self, &earlier, &mut manifest).await?;
-        let skipped_topics = topics::copy(self, &earlier, &mut manifest, began).await?;
+        let copied = Box::pin(self.copy_state(&earlier, &mut manifest)).await?;
+        let Some((skipped_topics, no_cut)) = copied else {
+            return Ok(None);
+        };
         let schedules_unavailable = schedules::copy(self, &earlier, &mut manifest).await?;
 
         // Without the lock, a prune may have deleted segments that the manifest names.
@@ -170,7 +247,7 @@ impl Run<'_> {
                 .await?;
             return Err(error);
         }
-        Ok(Created {
+        Ok(Some(Created {
             backup: Summary::of(&manifest),
             copied_bytes: self.meter.progress().bytes,
             skipped_topics,
@@ -179,6 +256,7 @@ impl Run<'_> {
             gone_back_topics: earlier.gone_back(&manifest),
             replaced_archived_objects: earlier.archived(&manifest),
             schedules_unavailable,
-        })
+            no_cut,
+        }))
     }
 }

@@ -14,6 +14,7 @@ use kelda_proto::{
 
 use super::{
     Run,
+    cut::Cut,
     log::{self, Log},
     partition,
     reuse::Earlier,
@@ -38,16 +39,35 @@ const PROBES_AT_ONCE: usize = 64;
 type Ranges = Vec<Option<Range<i64>>>;
 type Planned<'a> = (&'a v1::Topic, Ranges);
 
+/// Where the copies of the logs end.
+#[derive(Clone, Copy)]
+pub(super) enum Ends<'a> {
+    Of(&'a Cut),
+    /// Where they end now. `began`: when the first consumer group was read.
+    Now {
+        began: Instant,
+    },
+}
+
 /// Adds the topics and their gaps to a manifest that has its consumer groups. Returns the names of those that it left out.
 pub(super) async fn copy(
     run: &Run<'_>,
     earlier: &Earlier,
     manifest: &mut Manifest,
-    groups_began: Instant,
+    ends: Ends<'_>,
 ) -> Result<Vec<String>, Error> {
-    let chosen = choose(run, manifest).await?;
-    let planned = plan(run, &chosen).await?;
-    manifest.transactions = transactions::since(run.client, groups_began).await;
+    let mut chosen = choose(run, manifest).await?;
+    if let Ends::Of(cut) = ends {
+        let is_named = |it: &v1::Topic| manifest.selection.contains(&it.name);
+        chosen.retain(|it| cut.ranges(it.id).is_some() || is_unfinished(it) || is_named(it));
+        let held = chosen.iter().filter(|it| needs_hold(it));
+        let held = BTreeSet::from_iter(held.map(|it| it.id));
+        cut.keep_only(|id| held.contains(&id));
+    }
+    let planned = plan(run, &chosen, ends).await?;
+    if let Ends::Now { began } = ends {
+        manifest.transactions = transactions::since(run.client, began).await;
+    }
     let logs = planned
         .iter()
         .flat_map(|(topic, all)| (0..).zip(all).map(move |it| (*topic, it)));
@@ -58,6 +78,9 @@ pub(super) async fn copy(
             partition,
         };
         let copied = Box::pin(partition::copy(run, earlier, log, range.clone())).await;
+        if let Ends::Of(cut) = ends {
+            cut.release(topic.id, partition);
+        }
         Ok::<_, Error>(((topic.id, partition), unless_gone(run, topic, copied)?))
     });
     let copying = stream::iter(copying).buffer_unordered(PARTITIONS_AT_ONCE);
@@ -108,7 +131,11 @@ async fn choose(run: &Run<'_>, manifest: &Manifest) -> Result<Vec<v1::Topic>, Er
     Ok(topics)
 }
 
-async fn plan<'a>(run: &Run<'_>, topics: &'a [v1::Topic]) -> Result<Vec<Planned<'a>>, Error> {
+async fn plan<'a>(
+    run: &Run<'_>,
+    topics: &'a [v1::Topic],
+    ends: Ends<'_>,
+) -> Result<Vec<Planned<'a>>, Error> {
     let open = topics
         .iter()
         .filter(|it| !is_unfinished(it) || run.options.topics.contains(&it.name));
@@ -119,7 +146,7 @@ async fn plan<'a>(run: &Run<'_>, topics: &'a [v1::Topic]) -> Result<Vec<Planned<
     for topics in [letters, others] {
         let asking = topics
             .into_iter()
-            .map(|topic| async move { (topic, ranges(run, topic).await) });
+            .map(|topic| async move { (topic, ranges(run, topic, ends).await) });
         let mut answers = stream::iter(asking).buffered(PARTITIONS_AT_ONCE);
         while let Some((topic, ranges)) = answers.next().await {
             if let Some(ranges) = unless_gone(run, topic, ranges)? {
@@ -129,12 +156,21 @@ async fn plan<'a>(run: &Run<'_>, topics: &'a [v1::Topic]) -> Result<Vec<Planned<
             }
         }
     }
-    // These delete their records soonest.
-    planned.sort_by_key(|(topic, _)| !log::keeps_until_settled(topic));
+    // These delete their records soonest, or must wait with that until they are copied.
+    planned.sort_by_key(|(topic, _)| (!log::keeps_until_settled(topic), !needs_hold(topic)));
     Ok(planned)
 }
 
-async fn ranges(run: &Run<'_>, topic: &v1::Topic) -> Result<Ranges, Error> {
+fn needs_hold(topic: &v1::Topic) -> bool {
+    log::keeps_until_settled(topic) || topic.config.is_some_and(|it| it.compact())
+}
+
+async fn ranges(run: &Run<'_>, topic: &v1::Topic, ends: Ends<'_>) -> Result<Ranges, Error> {
+    if let Ends::Of(cut) = ends
+        && let Some(all) = cut.ranges(topic.id)
+    {
+        return Ok(all.map(Some).collect());
+    }
     let range = |it: &v1::PartitionOffset| it.log_start_offset..it.end_offset;
     if let Some(all) = run.unless_skipped(log::bounds(run.client, topic, Vec::new()).await)? {
         return Ok(all.iter().map(range).map(Some).collect());

@@ -76,7 +76,7 @@ pub(crate) struct Partition {
     pub(crate) since: String,
 }
 
-/// What transactions did while a backup read the consumer groups and the ends of the partitions.
+/// What transactions did while a backup read the consumer groups and the ends of the partitions. In a cut, they are quiet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Transactions {

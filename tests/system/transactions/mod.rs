@@ -2,6 +2,7 @@
 
 mod api;
 mod commands;
+mod cuts;
 mod faults;
 mod fixtures;
 mod jobs;

@@ -1,7 +1,7 @@
 //! `kelda backup create`.
 
 use clap::Args;
-use kelda_backup::{CreateOptions, Created, Error, Meter};
+use kelda_backup::{CreateOptions, Created, Error, Meter, NoCut};
 use kelda_client::{Client, Code};
 use kelda_server::{rpc::public_id, telemetry::clock::now_ms};
 
@@ -17,11 +17,13 @@ const SEGMENT_BYTES: u64 = 8 << 20;
 
 /// Back up the topics, records, consumer groups, schedules, quotas, tokens and grants of a running cluster
 ///
-/// It copies only the records that the location lacks, so it also resumes a run that was killed. If retention overtakes it, or
-/// records are damaged, it saves the rest and exits with 6.
+/// It is of one moment, and has each transaction whole. It copies only the records that the location lacks, so it also resumes a
+/// run that was killed. If retention overtakes it, records are damaged, or it finds no such moment, it saves the rest and exits
+/// with 6.
 ///
 /// JSON: the fields of backup list, copied_bytes, skipped_topics, access_skipped (null, auth_off or refused),
-/// other_cluster_backup, gone_back_topics, replaced_archived_objects, schedules_unavailable.
+/// other_cluster_backup, gone_back_topics, replaced_archived_objects, schedules_unavailable, no_cut (null, old_nodes, refused,
+/// busy, unavailable or overtaken).
 #[derive(Debug, Args)]
 pub(crate) struct Create {
     #[command(flatten)]
@@ -74,6 +76,7 @@ impl Create {
 
         let backup = &created.backup;
         warn_of_last_backups(&created);
+        warn_of_cut(created.no_cut);
         view::warn_of_transactions("backup", backup.may_tear_transactions);
         view::warn_of_gaps(&backup.gaps);
         view::warn_of_groups(&backup.damaged_group_partitions, backup.groups_unavailable);
@@ -83,7 +86,12 @@ impl Create {
                 "warning: the backup lacks topic {topic}: it was deleted meanwhile, or is being restored"
             ));
         }
-        if backup.complete || self.allow_gaps {
+        // Timers that were written for release 0.4 meet these two causes in each run.
+        let is_moment = matches!(
+            created.no_cut,
+            None | Some(NoCut::OldNodes | NoCut::Refused)
+        );
+        if (backup.complete && is_moment) || self.allow_gaps {
             return Ok(());
         }
         let advice = "see docs/run/backup.md#gaps, or accept that with --allow-gaps";
@@ -103,6 +111,24 @@ async fn cluster_digest(client: &Client) -> Result<Option<String>, Failure> {
     // A node of release 0.3 has no digest, and tells the id only if that is no secret.
     let of_id = status.cluster_id.as_deref().map(public_id);
     Ok(status.cluster_digest.or(of_id))
+}
+
+fn warn_of_cut(no_cut: Option<NoCut>) {
+    let cause = match no_cut {
+        None => return,
+        Some(NoCut::OldNodes) => "the cluster has a node of release 0.4: finish the upgrade",
+        Some(NoCut::Refused) => "pausing the commits needs the grant --cluster backup",
+        Some(NoCut::Busy) => {
+            "the commits under way outlasted each pause: see kelda transaction list"
+        }
+        Some(NoCut::Unavailable) => "partitions had no leader: see kelda cluster health",
+        Some(NoCut::Overtaken) => {
+            "compaction or the deletion of settled records has overtaken it: raise --rate"
+        }
+    };
+    write_stderr(&format!(
+        "warning: the backup is not of one moment, since {cause}"
+    ));
 }
 
 fn warn_of_last_backups(created: &Created) {

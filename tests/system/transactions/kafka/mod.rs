@@ -3,6 +3,7 @@
 mod offsets;
 mod records;
 mod reports;
+mod restored;
 pub(crate) mod writer;
 
 use kelda_kafka::{ErrorCode as Code, messages::*};

@@ -1,6 +1,7 @@
 //! Backups and restores warn of torn transactions only when there can be any.
 
 use super::*;
+use crate::cluster::backup::operator::Operator;
 
 #[tokio::test]
 async fn a_backup_and_its_restore_say_when_they_may_tear_a_transaction() {
@@ -25,10 +26,21 @@ async fn a_backup_and_its_restore_say_when_they_may_tear_a_transaction() {
             node.values("left", 0, 0).await.pop()
         })
         .await;
-        assert!(warns(&node, "create torn").await);
+        let mut operator = Operator::of(Cluster::empty());
+        operator.environment = vec![("KELDA_SERVER", node.node.address().to_string())];
+        let torn = directory.path().join("torn");
+        let line = format!("backup create {} --timeout 3s", torn.display());
+        tokio::task::spawn_blocking(move || operator.says(&line, 6, "not of one moment"))
+            .await
+            .unwrap();
         lock.discard(&node).await;
     };
-    tokio::join!(committing, tearing).0.unwrap();
+    // Its caller may give up meanwhile, but the transaction has committed.
+    let _ = tokio::join!(committing, tearing);
+    eventually("both shares are visible", || async {
+        node.values("right", 0, 0).await.pop()
+    })
+    .await;
     assert!(warns(&node, "create some --topic left").await);
     assert!(!warns(&node, "create whole").await);
     assert!(warns(&node, "restore whole --topic left --as copy").await);
