@@ -23,6 +23,8 @@ pub use format::manifest::{Gap, GapCause};
 pub use list::{Listed, Summary, list};
 pub use meter::{Meter, Progress};
 pub use prune::{LastBackup, PruneOptions, Pruned, UNKNOWN_CLUSTER, prune};
-pub use restore::{RestoreAccess, RestoreOptions, Restored, RestoredTopic, restore};
+pub use restore::{
+    Ages, QueueAges, RestoreAccess, RestoreOptions, Restored, RestoredTopic, Time, restore,
+};
 pub use store::{Location, Service, Store, open_tier};
 pub use verify::{DamagedObject, Verified, verify};

@@ -1,9 +1,11 @@
 //! Imports the consumer groups. The cluster maps the ids of topics, and cuts positions off at the ends of the logs.
 
+use std::collections::BTreeMap;
+
 use futures::{StreamExt as _, stream};
 use kelda_proto::v1::{ErrorReason, ImportGroupRequest};
 
-use super::{Restored, Run};
+use super::{QueueAges, Restored, Run, Target, ages::start_time_ms};
 use crate::{Error, format::group::Group};
 
 const GROUPS_AT_ONCE: usize = 4;
@@ -31,17 +33,27 @@ pub(super) async fn find_damaged(run: &Run<'_>, restored: &mut Restored) -> Resu
     Ok(())
 }
 
-pub(super) async fn import(run: &Run<'_>, restored: &mut Restored) -> Result<(), Error> {
+pub(super) async fn import(
+    run: &Run<'_>,
+    targets: &[Target<'_>],
+    restored: &mut Restored,
+) -> Result<(), Error> {
+    let times = targets
+        .iter()
+        .map(|it| (it.saved.name.as_str(), start_time_ms(&it.topic)));
+    let times = &BTreeMap::from_iter(times);
     let groups = chosen(run).into_iter();
-    let importing =
-        groups.map(|it| async move { (it.name.clone(), Box::pin(import_one(run, it)).await) });
+    let importing = groups
+        .map(|it| async move { (it.name.clone(), Box::pin(import_one(run, it, times)).await) });
     let mut results = stream::iter(importing).buffered(GROUPS_AT_ONCE);
     while let Some((name, result)) = results.next().await {
         let reason = match result {
-            Ok(false) if run.options.new_name.is_some() => {
+            Ok((false, _)) if run.options.new_name.is_some() => {
                 "it does not read the topic under its new name".to_owned()
             }
-            Ok(_) => {
+            Ok((_, ages)) => {
+                restored.queues.due_records += ages.due_records;
+                restored.queues.expired_records += ages.expired_records;
                 restored.groups.push(name);
                 continue;
             }
@@ -61,12 +73,17 @@ pub(super) async fn import(run: &Run<'_>, restored: &mut Restored) -> Result<(),
     Ok(())
 }
 
-/// Returns whether the cluster took any of its partitions.
-async fn import_one(run: &Run<'_>, group: &Group) -> Result<bool, Error> {
+/// Returns whether the cluster took any of its partitions. `times`: when the restore of each topic began.
+async fn import_one(
+    run: &Run<'_>,
+    group: &Group,
+    times: &BTreeMap<&str, i64>,
+) -> Result<(bool, QueueAges), Error> {
     let renamed = run.options.topic.clone().zip(run.options.new_name.clone());
     let (from, to) = renamed.unwrap_or_default();
-    let mut has_partitions = false;
+    let (mut has_partitions, mut ages) = (false, QueueAges::default());
     for page in run.store.group(&run.manifest.id, group).await? {
+        ages.count(&page, |topic| times.get(topic).copied());
         let request = ImportGroupRequest {
             page: Some(page),
             restore_id: run.restore_id,
@@ -77,5 +94,5 @@ async fn import_one(run: &Run<'_>, group: &Group) -> Result<bool, Error> {
         let action = format!("import consumer group {}", group.name);
         has_partitions |= imported.map_err(Error::cannot(action))?.partition_count > 0;
     }
-    Ok(has_partitions)
+    Ok((has_partitions, ages))
 }

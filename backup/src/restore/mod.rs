@@ -2,6 +2,7 @@
 //!
 //! The cluster knows how far a restore is, and every step can be repeated. So a second run resumes without any state of its own.
 
+mod ages;
 mod earlier;
 mod groups;
 mod partition;
@@ -23,6 +24,7 @@ use kelda_proto::{
 use serde::Serialize;
 use tokio::sync::Semaphore;
 
+pub use self::ages::{Ages, QueueAges, Time};
 use crate::{
     AccessSkipped, Error, Gap, GapCause, Meter, Store, access,
     format::manifest::{Encoded, Manifest, Topic},
@@ -97,6 +99,8 @@ pub struct Restored {
     pub groups_unavailable: bool,
     /// Whether the cluster may have only a part of some transaction.
     pub may_tear_transactions: bool,
+    #[serde(flatten)]
+    pub queues: QueueAges,
     /// The id of the newest backup that has another topic of the name, or the topics of another cluster, or any if this one has none.
     #[serde(skip)]
     pub alternative: Option<String>,
@@ -123,6 +127,8 @@ pub struct RestoredTopic {
     pub end_offsets: Vec<i64>,
     /// Silent nodes that may still have a deleted topic of its name.
     pub stale_nodes: Vec<String>,
+    #[serde(flatten)]
+    pub ages: Ages,
 }
 
 /// What all steps of one run share.
@@ -232,7 +238,7 @@ impl Run<'_> {
     /// Takes all steps after the creation of the topics.
     async fn finish(&self, targets: &[Target<'_>], restored: &mut Restored) -> Result<(), Error> {
         self.fill(targets, restored).await?;
-        groups::import(self, restored).await?;
+        groups::import(self, targets, restored).await?;
         // After the records, which they would throttle.
         restored.quotas = self.set_quotas().await?;
         // After the consumer groups, which clients with a grant could create first.
@@ -378,6 +384,10 @@ impl Run<'_> {
                 id: topic.id,
                 replication_factor: topic.replication_factor,
                 records: logs.clone().map(|it| it.records).sum(),
+                ages: logs
+                    .clone()
+                    .map(|it| it.ages)
+                    .fold(Ages::default(), Ages::with),
                 end_offsets: logs.map(|it| it.end_offset).collect(),
                 stale_nodes: topic.stale_nodes.clone(),
             });

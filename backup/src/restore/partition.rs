@@ -3,7 +3,11 @@
 use futures::{StreamExt as _, stream};
 use kelda_proto::{DEAD_LETTER_SUFFIX, batch::sparse, v1::StoredBatch};
 
-use super::{Run, Target, send::Sender};
+use super::{
+    Run, Target,
+    ages::{Ages, Counter},
+    send::Sender,
+};
 use crate::{
     Damage, Error, Gap, GapCause, Store,
     format::{
@@ -22,6 +26,7 @@ pub(super) struct Filled {
     pub(super) records: i64,
     /// The records of damaged segments.
     pub(super) skipped: Vec<Gap>,
+    pub(super) ages: Ages,
 }
 
 pub(super) async fn fill(
@@ -42,6 +47,15 @@ pub(super) async fn fill(
     let mut records = done.iter().map(|it| it.records_in(&visible)).sum();
     let folder = names::partition(&target.saved.source.0, number);
     let compacted_offset = log.compacted_offset();
+    let mut counter = Counter::new(&target.topic, log.log_start_offset);
+    // The keys of an earlier run count too. The cluster has them, so a segment that cannot be read now is no error.
+    for &segment in if counter.has_keys() { done } else { &[] } {
+        let batches = run
+            .store
+            .segment(&names::segment(&folder, &segment), segment)
+            .await;
+        counter = count(counter, batches.unwrap_or_default()).await.0;
+    }
     let reading = left.iter().map(|&segment| {
         let (store, object) = (run.store.clone(), names::segment(&folder, &segment));
         let is_base = segment.end_offset <= compacted_offset;
@@ -60,9 +74,10 @@ pub(super) async fn fill(
                 skipped.push(skipped_gap(name, number, log, &segment));
                 continue;
             }
-            let batches = batches?;
+            let counted;
+            (counter, counted) = count(counter, batches?).await;
             sender.lose_until(segment.start_offset).await?;
-            for batch in batches {
+            for batch in counted {
                 records += records_from(&batch, log.log_start_offset);
                 sender.push(batch).await?;
             }
@@ -78,7 +93,16 @@ pub(super) async fn fill(
         end_offset,
         records,
         skipped,
+        ages: counter.finish(),
     })
+}
+
+async fn count(mut counter: Counter, batches: Vec<StoredBatch>) -> (Counter, Vec<StoredBatch>) {
+    task::blocking(move || {
+        counter.count(&batches);
+        (counter, batches)
+    })
+    .await
 }
 
 /// The batches of a segment up to its first record that was appended after the time. Those of the base are all sparse.

@@ -1,7 +1,7 @@
 //! `kelda backup restore`.
 
 use clap::Args;
-use kelda_backup::{Meter, RestoreAccess, RestoreOptions, Restored};
+use kelda_backup::{Meter, RestoreAccess, RestoreOptions, Restored, RestoredTopic};
 
 use super::{RateOption, StoreOptions, access, connect, progress, view};
 use crate::{
@@ -18,7 +18,8 @@ use crate::{
 /// `kelda topic release`. After a failure or a kill, the same command resumes. If records or consumer groups are missing or
 /// damaged, it restores the rest and exits with 6.
 ///
-/// JSON: backup, topics [{name, id, replication_factor, records, end_offsets, stale_nodes}], finished_before, groups,
+/// JSON: backup, topics [{name, id, replication_factor, records, end_offsets, stale_nodes, expired_keys, expiring_keys,
+/// next_expiry_time, last_expiry_time, old_records}], finished_before, groups, due_records, expired_records,
 /// skipped_groups, damaged_groups, quotas, copied_bytes, gaps, damaged_group_partitions, groups_unavailable, skipped_topics,
 /// schedules, paused_schedules, tokens, grants, access_skipped (null, auth_off, not_chosen or in_use), may_tear_transactions.
 #[derive(Debug, Args)]
@@ -111,9 +112,10 @@ impl Restore {
             );
         }
         if !restored.topics.is_empty() {
+            note_ages(&restored);
             warn_of_alternative(&restored, options.topic.as_deref());
             write_stderr(
-                "note: retention is held: check the topics, then run kelda topic release NAME, or --all; keys whose time to live ended before the restore expire only then",
+                "note: retention is held: check the topics, then run kelda topic release NAME, or --all",
             );
         } else if restored.finished_before.is_empty() && !self.only_access {
             write_stderr("warning: this backup has no topics: choose another with --backup");
@@ -127,6 +129,45 @@ impl Restore {
         let advice = "see docs/run/backup.md#gaps, or accept that with --allow-gaps";
         let message = format!("the restore is finished, but incomplete: {advice}");
         Err(Failure::new(Exit::Damaged, message))
+    }
+}
+
+/// Says what the time since the backup has done, and what the release will do.
+fn note_ages(restored: &Restored) {
+    for RestoredTopic { name, ages, .. } in &restored.topics {
+        if ages.expired_keys > 0 {
+            let keys = counted(ages.expired_keys, "key");
+            write_stderr(&format!(
+                "note: topic {name} has {keys} whose time to live has ended; the release deletes them"
+            ));
+        }
+        if let Some((next, last)) = ages.next_expiry_time.zip(ages.last_expiry_time) {
+            let keys = counted(ages.expiring_keys, "key");
+            write_stderr(&format!(
+                "note: topic {name} has {keys} whose time to live runs on, released or not: the next ends at {next}, the last at {last}"
+            ));
+        }
+        if ages.old_records > 0 {
+            let records = counted(ages.old_records, "record");
+            write_stderr(&format!(
+                "note: topic {name} has at least {records} older than its retention; the release deletes them"
+            ));
+        }
+    }
+    for (count, fate) in [
+        (
+            restored.queues.due_records,
+            "whose scheduled time has come; workers get them at once",
+        ),
+        (
+            restored.queues.expired_records,
+            "whose time to live has ended; workers get them until the release",
+        ),
+    ] {
+        if count > 0 {
+            let records = counted(count, "record");
+            write_stderr(&format!("note: the queues have at least {records} {fate}"));
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Backups, restores and the storage commands on compacted topics.
 
+mod ages;
 mod calls;
 mod create;
 mod restore;
