@@ -166,11 +166,23 @@ fn needs_hold(topic: &v1::Topic) -> bool {
 }
 
 async fn ranges(run: &Run<'_>, topic: &v1::Topic, ends: Ends<'_>) -> Result<Ranges, Error> {
-    if let Ends::Of(cut) = ends
-        && let Some(all) = cut.ranges(topic.id)
-    {
-        return Ok(all.map(Some).collect());
-    }
+    let now = ranges_now(run, topic).await?;
+    let Ends::Of(cut) = ends else { return Ok(now) };
+    let Some(then) = cut.ranges(topic.id) else {
+        return Ok(now);
+    };
+    // Records that have aged out while the consumer groups were copied are no gap. Settled ones may be.
+    let narrow = |(now, then): (Option<Range<i64>>, Range<i64>)| {
+        let aged = now?.start.min(then.end).max(then.start);
+        Some(match log::keeps_until_settled(topic) {
+            true => then,
+            false => aged..then.end,
+        })
+    };
+    Ok(now.into_iter().zip(then).map(narrow).collect())
+}
+
+async fn ranges_now(run: &Run<'_>, topic: &v1::Topic) -> Result<Ranges, Error> {
     let range = |it: &v1::PartitionOffset| it.log_start_offset..it.end_offset;
     if let Some(all) = run.unless_skipped(log::bounds(run.client, topic, Vec::new()).await)? {
         return Ok(all.iter().map(range).map(Some).collect());

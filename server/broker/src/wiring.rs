@@ -24,6 +24,7 @@ use super::{
     compaction::Compactor,
     directory::{Directory, lookup::TopicLookup},
     jobs::{Jobs, Scheduler},
+    log::holds::Holds,
     maintenance::{
         self,
         reconcile::{self, Opener},
@@ -164,6 +165,7 @@ impl Broker {
         let cuts = Cuts {
             lookup: lookup(), raft_groups: raft_groups(), readiness: readiness(), homes: homes(),
             host: host(), consumer_groups: groups(), turn: Mutex::new(()), kept: Notify::new(),
+            unconfirmed: Holds::default(),
         };
         Self {
             catalog: catalog(),

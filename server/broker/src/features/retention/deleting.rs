@@ -194,7 +194,11 @@ impl Deleter {
             let has_freed = starts
                 .iter()
                 .any(|(log, start)| log.bounds().log_start > *start);
-            pause = if has_freed {
+            // The hold of a cut must give way before the log is full.
+            let is_held = starts
+                .iter()
+                .any(|(log, _)| !log.holds().current().is_empty());
+            pause = if has_freed || is_held {
                 FILLING_INTERVAL
             } else {
                 (pause * 2).min(FILLING_INTERVAL_MAX)

@@ -30,12 +30,12 @@ use tokio::{
 
 use super::{Homes, home::Host};
 use crate::{
-    ConsumerGroups, Error, Proof, directory::lookup::TopicLookup, may, peer::peer_client, random,
-    readiness::Readiness,
+    ConsumerGroups, Error, Proof, directory::lookup::TopicLookup, log::holds::Holds, may,
+    peer::peer_client, random, readiness::Readiness,
 };
 
-/// A node that takes longer for a step is left out.
-const STEP_TIMEOUT: Duration = Duration::from_secs(2);
+/// A node that takes longer for a step is left out. It may have to confirm the leaders of many thousand partitions.
+const STEP_TIMEOUT: Duration = Duration::from_secs(8);
 
 const BUSY: Error = Error::Overloaded {
     limit: "commits of transactions during a cut",
@@ -53,7 +53,8 @@ pub struct Cuts {
     pub(crate) consumer_groups: Arc<ConsumerGroups>,
     /// Two cuts at a time would only spoil each other's pause.
     pub(crate) turn: Mutex<()>,
-    /// Notified when this node keeps a snapshot.
+    pub(crate) unconfirmed: Holds<Arc<steps::Ends>>,
+    /// Notified when this node keeps a snapshot or ends.
     pub(crate) kept: Notify,
 }
 
@@ -92,11 +93,12 @@ impl Cuts {
     }
 
     async fn attempt(&self, id: u64, request: TakeCutRequest) -> Result<Vec<CutPartition>, Error> {
-        // Nobody is paused for a cut that lacks a leader. This also wakes the quiet Raft groups.
-        let found = self
+        // Nobody is paused for a cut that lacks a leader.
+        let mut found = self
             .send(&self.nodes(), id, Step::Survey(request.clone()))
             .await;
         self.gather(&request, [&found; 3])?;
+        found.retain(|_, it| it.homes.len() + it.coordinators.len() + it.partitions.len() > 0);
         let rest_ms = found.values().map(|it| it.rest_ms).max();
         sleep(Duration::from_millis(rest_ms.unwrap_or(0))).await;
 
@@ -108,8 +110,14 @@ impl Cuts {
         }
         // Plain acks and produces go on. In this order, the cut has the outputs of all its acks.
         let groups = self.send(&nodes, id, Step::Snapshot(true)).await;
-        let ends = self.send(&nodes, id, Step::Ends(request.clone())).await;
-        if self.send(&nodes, id, Step::Resume(true)).await != paused {
+        let read = self.send(&nodes, id, Step::Ends(request.clone())).await;
+        let ends = self.send(&nodes, id, Step::Resume(true)).await;
+        let is_unchanged = paused.iter().all(|(node, before)| {
+            ends.get(node)
+                .is_some_and(|it| it.homes == before.homes && it.publishes == before.publishes)
+        });
+        // A node that has not answered may have taken its step after the others had resumed.
+        if !is_unchanged || groups.len().min(read.len()) < nodes.len() {
             return Err(BUSY);
         }
         // A transaction of the cut may have written to a topic that this node has not heard of.
@@ -177,7 +185,11 @@ impl Cuts {
             return Some(self.step_here(request).await);
         }
         let mut client = peer_client(&self.raft_groups, node).ok()?;
-        Some(client.cut(request).await.ok()?.into_inner())
+        // Both may be dropped: a step leaves only what lapses.
+        tokio::select! {
+            response = client.cut(request) => Some(response.ok()?.into_inner()),
+            () = self.raft_groups.lose(node) => None,
+        }
     }
 }
 

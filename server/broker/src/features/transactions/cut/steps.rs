@@ -23,13 +23,16 @@ const FIRST_LEASE: Duration = Duration::from_secs(15);
 const LEASE: Duration = Duration::from_secs(30);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The offsets of each partition, with the term in which they were read.
+pub(crate) type Ends = BTreeMap<(u64, i32), (u64, CutPartition)>;
+
 impl Cuts {
     /// Answers the node that takes or holds a cut.
     pub async fn step_here(&self, CutRequest { cut_id, step }: CutRequest) -> CutResponse {
         let (gate, mut response) = (&self.host.gate, CutResponse::default());
         match step {
             Some(Step::Survey(request)) => {
-                response.partitions = self.ends(cut_id, &request).await;
+                response.partitions = self.confirm(&self.ends(cut_id, &request)).await;
                 response.homes = self.tenures().await;
                 response.coordinators = self.tables().await.into_keys().collect();
                 response.rest_ms = gate.rest().as_micros().div_ceil(1000) as u64;
@@ -42,6 +45,9 @@ impl Cuts {
             Some(Step::Resume(_)) => {
                 response.homes = self.tenures().await;
                 response.publishes = gate.resume(cut_id);
+                let ends = self.unconfirmed.get(cut_id).unwrap_or_default();
+                self.unconfirmed.set(cut_id, None, FIRST_LEASE);
+                response.partitions = self.confirm(&ends).await;
             }
             Some(Step::Snapshot(_)) => {
                 let tables = self.tables().await;
@@ -50,18 +56,24 @@ impl Cuts {
                 snapshots.set(cut_id, Some(Arc::new(tables)), FIRST_LEASE);
                 self.kept.notify_one();
             }
-            Some(Step::Ends(request)) => response.partitions = self.ends(cut_id, &request).await,
+            // Each quiet Raft group needs a heartbeat to confirm its leader, so that waits until the pause is over.
+            Some(Step::Ends(request)) => {
+                let ends = Arc::new(self.ends(cut_id, &request));
+                self.unconfirmed.set(cut_id, Some(ends), FIRST_LEASE);
+                self.kept.notify_one();
+            }
             Some(Step::Hold(request)) => self.renew(cut_id, &request),
             None => {}
         }
         response
     }
 
-    /// Frees the snapshots that have lapsed. Without any, it sets no timer.
+    /// Frees the snapshots and ends that have lapsed. Without any, it sets no timer.
     pub(crate) async fn sweep(self: Arc<Self>) {
         loop {
             self.kept.notified().await;
-            while !self.consumer_groups.snapshots().current().is_empty() {
+            let snapshots = self.consumer_groups.snapshots();
+            while snapshots.current().len() + self.unconfirmed.current().len() > 0 {
                 sleep(SWEEP_INTERVAL).await;
             }
         }
@@ -84,14 +96,35 @@ impl Cuts {
         join_all(confirming).await.into_iter().flatten().collect()
     }
 
-    async fn ends(&self, cut_id: u64, request: &TakeCutRequest) -> Vec<CutPartition> {
+    fn ends(&self, cut_id: u64, request: &TakeCutRequest) -> Ends {
         let (directory, is_wanted) = (self.lookup.directory(), wanted_by(request));
-        let mut reading = Vec::new();
+        let mut ends = Ends::new();
         for topic in directory.topics().filter(|it| is_wanted(&it.topic)) {
-            let led = logs(topic).into_iter().filter(|it| it.may_lead());
-            reading.extend(led.map(|log| end_of(log, cut_id, is_held(topic))));
+            for log in logs(topic) {
+                let term = log.raft_group.group().term();
+                if log.may_lead() {
+                    let end = end_of(log, cut_id, is_held(topic));
+                    ends.insert((end.topic_id, end.partition), (term, end));
+                }
+            }
         }
-        join_all(reading).await.into_iter().flatten().collect()
+        ends
+    }
+
+    /// The ends of the logs that this node still leads in the same term. So nobody else led them when they were read.
+    async fn confirm(&self, ends: &Ends) -> Vec<CutPartition> {
+        let (directory, mut confirming) = (self.lookup.directory(), Vec::new());
+        for topic in directory.topics() {
+            for log in logs(topic) {
+                if let Some(&(term, end)) = ends.get(&(log.topic_id.0, log.number.0)) {
+                    let group = log.raft_group.group();
+                    confirming.push(async move {
+                        (group.confirm_lead().await && group.term() == term).then_some(end)
+                    });
+                }
+            }
+        }
+        join_all(confirming).await.into_iter().flatten().collect()
     }
 
     fn renew(&self, cut_id: u64, request: &HoldCutRequest) {
@@ -116,8 +149,7 @@ fn is_held(topic: &TopicHandle) -> bool {
     topic.config.compact || topic.config.keep_until_settled
 }
 
-async fn end_of(log: &Log, cut_id: u64, is_held: bool) -> Option<CutPartition> {
-    log.raft_group.group().confirm_lead().await.then_some(())?;
+fn end_of(log: &Log, cut_id: u64, is_held: bool) -> CutPartition {
     let offsets = || {
         let bounds = log.bounds();
         i64::from(bounds.log_start)..i64::from(bounds.end)
@@ -127,10 +159,10 @@ async fn end_of(log: &Log, cut_id: u64, is_held: bool) -> Option<CutPartition> {
         log.holds().set(cut_id, Some(offsets()), FIRST_LEASE);
     }
     let offsets = offsets();
-    Some(CutPartition {
+    CutPartition {
         topic_id: log.topic_id.0,
         partition: log.number.0,
         log_start_offset: offsets.start,
         end_offset: offsets.end,
-    })
+    }
 }
