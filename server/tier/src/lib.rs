@@ -1,9 +1,12 @@
 //! The names and bytes of the objects of tiered storage, as `docs/internals/formats.md` specifies them.
 //!
-//! `segment` is the format that backups share, and `object` reads it in parts. A `page` describes many segments. Nothing here
-//! does I/O, and no stored bytes may cause a panic. `kelda-backup` implements [`Store`].
+//! `segment` is the format that backups share, and `object` reads it in parts. A `page` describes many segments, and `notes`
+//! describe their topic. Only `contents` does I/O, and no stored bytes may cause a panic. `kelda-backup` implements [`Store`].
 
+pub mod chain;
+pub mod contents;
 pub mod names;
+pub mod notes;
 pub mod object;
 pub mod page;
 pub mod segment;

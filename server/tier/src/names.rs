@@ -10,7 +10,7 @@ pub const LABEL_TEXT: &[u8] = b"Kelda keeps the only copy of the older records o
 pub const MARKER_PREFIX: &str = "marker-";
 
 /// The fields in the name of a segment or a page.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Name {
     pub is_page: bool,
     pub start_offset: u64,
@@ -56,14 +56,7 @@ pub fn partition(root: &str, topic: u64, partition: u32) -> String {
 
 /// A segment or a page. The checksum keeps the late put of a deposed leader from replacing other content.
 pub fn object(folder: &str, object: &TierObject) -> String {
-    let name = Name {
-        is_page: object.segment_count > 0,
-        start_offset: object.start_offset,
-        end_offset: object.end_offset,
-        generation: object.generation,
-        crc32c: object.crc32c,
-    };
-    name.in_folder(folder)
+    Name::from(object).in_folder(folder)
 }
 
 /// Sorts just before the objects that start at `offset`.
@@ -85,8 +78,25 @@ pub fn parse(name: &str) -> Option<Name> {
     (found.start_offset < found.end_offset && found.in_folder(folder) == name).then_some(found)
 }
 
+impl From<&TierObject> for Name {
+    fn from(object: &TierObject) -> Self {
+        Self {
+            is_page: object.segment_count > 0,
+            start_offset: object.start_offset,
+            end_offset: object.end_offset,
+            generation: object.generation,
+            crc32c: object.crc32c,
+        }
+    }
+}
+
 impl Name {
-    fn in_folder(&self, folder: &str) -> String {
+    /// That of the catalog of the cluster that has written it.
+    pub fn inherited_count(&self) -> u32 {
+        (self.generation >> 32) as u32
+    }
+
+    pub(crate) fn in_folder(&self, folder: &str) -> String {
         let kind = if self.is_page { "page" } else { "segment" };
         format!(
             "{folder}/{:020}-{:020}-{}-{:08x}.{kind}",

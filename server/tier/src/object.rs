@@ -3,10 +3,16 @@
 use std::ops::Range;
 
 use bytes::{Buf as _, Bytes};
-use kelda_proto::{batch::sparse::is_sparse, internal::v1::TierObject, v1::StoredBatch};
+use kelda_proto::{
+    batch::{sparse::is_sparse, unpack},
+    internal::v1::TierObject,
+    limits::DECOMPRESSED_BYTES_MAX,
+    v1::StoredBatch,
+};
 
 use crate::{
     Damage, ensure,
+    names::Name,
     segment::{self, ENTRY_BYTES, FOOTER_BYTES},
 };
 
@@ -62,6 +68,36 @@ pub fn decode(object: &TierObject, mut bytes: Bytes) -> Result<Vec<StoredBatch>,
         batches.extend(block.decode(0, &bytes)?);
     }
     Ok(batches)
+}
+
+/// Verifies a segment by its name alone, and describes it as if it were the first of its partition.
+pub(crate) fn describe(name: &Name, bytes: Bytes) -> Result<TierObject, Damage> {
+    let footer_at = bytes.len().checked_sub(FOOTER_BYTES).ok_or(Damage::Size)?;
+    let block_count = u64::from(bytes.slice(footer_at..).get_u32());
+    let index_bytes = block_count * ENTRY_BYTES as u64 + FOOTER_BYTES as u64;
+    let mut object = TierObject {
+        start_offset: name.start_offset,
+        end_offset: name.end_offset,
+        generation: name.generation,
+        crc32c: name.crc32c,
+        bytes: bytes.len() as u64,
+        index_bytes: u32::try_from(index_bytes).map_err(|_| Damage::Malformed)?,
+        ..TierObject::default()
+    };
+    let batches = decode(&object, bytes)?;
+    object.first_append_time_ms = batches.first().map_or(0, |it| it.append_time_ms);
+    for stored in batches {
+        let batch = stored.batch.unwrap_or_default();
+        // A batch that cannot be unpacked must not cost the others.
+        let records = unpack(&batch, DECOMPRESSED_BYTES_MAX).unwrap_or_default();
+        let times = records.iter().map(|it| it.timestamp_ms);
+        let times = times.map(|it| it.unwrap_or(stored.append_time_ms));
+        object.max_timestamp_ms = times.fold(object.max_timestamp_ms, i64::max);
+        object.append_time_ms = stored.append_time_ms;
+        object.end_bytes += batch.records.len() as u64;
+    }
+    object.own_timestamp_ms = Some(object.max_timestamp_ms);
+    Ok(object)
 }
 
 /// Where the index and the footer are.

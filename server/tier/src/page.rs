@@ -11,7 +11,7 @@ use kelda_proto::{
 };
 use prost::Message as _;
 
-use crate::{Damage, ensure};
+use crate::{Damage, contents::PageOf, ensure, names::Name};
 
 /// Its last byte is the version.
 const MAGIC: &[u8] = b"KELDAPG1";
@@ -41,4 +41,18 @@ pub fn decode(page: &TierObject, mut bytes: Bytes) -> Result<Vec<TierObject>, Da
         Damage::Malformed,
     )?;
     Ok(segments)
+}
+
+/// Verifies a page by its name alone. Returns its description, and those of its segments.
+pub(crate) fn describe(
+    name: &Name,
+    bytes: Bytes,
+    page_of: PageOf,
+) -> Result<(TierObject, Vec<TierObject>), Damage> {
+    let message = bytes.strip_suffix(MAGIC).ok_or(Damage::Malformed)?;
+    let TierPage { segments } = TierPage::decode(message).map_err(|_| Damage::Malformed)?;
+    let page = page_of(&segments, name.generation, name.crc32c, bytes.len() as u64);
+    let page = page.filter(|it| Name::from(it) == *name);
+    let page = page.ok_or(Damage::Malformed)?;
+    Ok((page, decode(&page, bytes)?))
 }

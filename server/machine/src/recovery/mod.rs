@@ -1,6 +1,8 @@
 //! The rules of a forced recovery: whether a partition has lost its majority, which replica goes on, and with which terms and
 //! offsets (ADR 0040).
 
+mod heir;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use kelda_proto::internal::v1::{
@@ -9,6 +11,7 @@ use kelda_proto::internal::v1::{
 };
 use kelda_types::{AHEAD_MAX, COUNTER_MAX, NodeId};
 
+pub use self::heir::heir;
 use crate::catalog::Partition;
 
 /// Terms from one recovery to the next.
