@@ -131,7 +131,7 @@ impl Broker {
         let participants = shared(Participants::new(lookup(), router(), producer()));
         let placement = shared(Placement::new(
             catalog(), raft_groups(), lookup(), router(), health, readiness(), changes.clone(),
-            retention::hold_of,
+            tier(), retention::hold_of,
         ));
         let topics = shared(TopicAdmin::new(
             catalog(), raft_groups(), lookup(), router(), placement(), reader.clone(), readiness(),

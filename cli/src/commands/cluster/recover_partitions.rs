@@ -29,7 +29,7 @@ const AT_ONCE: usize = 16;
 /// Use it only for nodes that are lost for good, and make sure that they do not run. If they come back, they delete their
 /// replicas of these partitions. The catalog must have a leader; otherwise see `kelda cluster recover`. After an interruption,
 /// run it again. It also takes any partition that has had no leader for a minute, and replaces a damaged partition of
-/// __transactions~state, whose nodes keep running.
+/// __transactions~state, whose nodes keep running. A tiered partition also keeps its uploaded records, with or without a survivor.
 ///
 /// JSON: an array of objects with topic, topic_id, partition, lost_node_ids, survivor_id (null if no replica is left),
 /// kept_end_offset, kept_append_time_ms, recovery_count.
@@ -164,8 +164,8 @@ fn at_stake(lost: &LostPartition) -> String {
         }
         (GROUPS_TOPIC, None) => "ALL its consumer groups".to_owned(),
         (GROUPS_TOPIC, Some(_)) => "the newest changes of its consumer groups".to_owned(),
-        (_, None) => "ALL records".to_owned(),
-        (_, Some(_)) => {
+        (_, None) if lost.kept_end_offset.is_none() => "ALL records".to_owned(),
+        _ => {
             let since = lost
                 .kept_append_time_ms
                 .map(|it| format!(", appended after {}", time(it)));

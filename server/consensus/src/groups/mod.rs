@@ -10,6 +10,7 @@ pub(super) mod leaving;
 pub(super) mod life;
 mod published;
 pub(super) mod recovery;
+pub(super) mod recovery_from_tier;
 mod tier;
 mod unapplied;
 
@@ -188,7 +189,7 @@ impl Groups {
     ) -> Result<(Group, R), OpenError> {
         if let Some((placed, content)) = self.recovered(id) {
             // Boxed, so that it does not make the opening of every group larger.
-            Box::pin(self.carry_out_recovery(&placed, content)).await?;
+            Box::pin(self.carry_out_recovery(&placed, content, 0)).await?;
         }
         // All of a simulation is one runtime, and its seed belongs to the task.
         if cfg!(feature = "simulation") {

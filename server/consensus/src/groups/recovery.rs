@@ -18,7 +18,8 @@ use kelda_machine::{
 use kelda_proto::{
     batch::crc32c,
     internal::v1::{
-        PartitionCommand, TierCommand, partition_command,
+        PartitionCommand, TierCommand,
+        partition_command::{self, Trim},
         tier_command::{Action, Lost},
     },
 };
@@ -80,11 +81,12 @@ impl Groups {
         Some((placed.clone(), content))
     }
 
-    /// Makes the stored replica one of the recovered partition, unless it is that already.
+    /// Makes the stored replica one of the recovered partition, unless it is that already. It may have missed a trim to `log_start`.
     pub(super) async fn carry_out_recovery(
         &self,
         placed: &Partition,
         content: Content,
+        log_start: u64,
     ) -> Result<(), OpenError> {
         let (id, recovery) = (placed.group, placed.recovery);
         let term = first_term(recovery.count);
@@ -108,23 +110,32 @@ impl Groups {
         } else if state.last.is_none() && state.applied.is_none() {
             return Err(Invalid::new("log").into());
         }
-        self.continue_alone(placed, content).await?;
+        self.continue_alone(placed, content, log_start).await?;
         tracing::warn!(raft_group = %id, "a partition goes on from this node alone, as an operator has ordered");
         Ok(())
     }
 
-    async fn continue_alone(&self, placed: &Partition, content: Content) -> Result<(), OpenError> {
+    pub(super) fn alone(&self) -> Membership {
+        let alone = Membership::new(
+            vec![BTreeSet::from([self.node()])],
+            BTreeMap::from([(self.node(), Member::default())]),
+        );
+        alone.expect("its voter is a member")
+    }
+
+    async fn continue_alone(
+        &self,
+        placed: &Partition,
+        content: Content,
+        log_start: u64,
+    ) -> Result<(), OpenError> {
         let has_records = content != Content::State;
         let store = self.storage.group(placed.group);
         let state = store.load().await?;
         let kept = last_kept(&state, has_records)?;
         let (me, term) = (self.node(), first_term(placed.recovery.count));
         let next = LogIndex(kept.map_or(0, |id| id.index.0 + 1));
-        let alone = Membership::new(
-            vec![BTreeSet::from([me])],
-            BTreeMap::from([(me, Member::default())]),
-        );
-        let alone = EntryPayload::Membership(alone.expect("its voter is a member"));
+        let alone = EntryPayload::Membership(self.alone());
         // Every log starts with its founders.
         let mut payloads = Vec::from_iter(kept.is_none().then(|| (0, alone.clone())));
         if has_records {
@@ -146,6 +157,11 @@ impl Groups {
         }
         if content == Content::TieredRecords {
             payloads.extend(skip_purged(&state)?.map(|it| (term, EntryPayload::Normal(it))));
+        }
+        if log_start > 0 {
+            let log_start_offset = log_start.cast_signed();
+            let trim = partition_command::Command::Trim(Trim { log_start_offset });
+            payloads.push((term, EntryPayload::Normal(without_records(trim))));
         }
         payloads.push((term, alone));
         let entries = (next.0..).zip(payloads).map(|(index, (term, payload))| {

@@ -264,7 +264,10 @@ mod tests {
             },
         };
         for _ in 0..2 {
-            groups.carry_out_recovery(&placed, content).await.unwrap();
+            groups
+                .carry_out_recovery(&placed, content, 0)
+                .await
+                .unwrap();
         }
         groups.open_partition(id, &[me]).await.unwrap()
     }

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use kelda_consensus::Groups;
 use kelda_proto::internal::v1::catalog_command::Command;
-use kelda_tier::{Store, StoreError, names};
+use kelda_tier::{Store, StoreError, names, notes};
 use tokio::time::{Instant, sleep};
 
 use super::{NAMES_AT_ONCE, Tier};
@@ -105,14 +105,16 @@ async fn run_pass(tier: &Tier, topic: u64, number: usize) -> Pass {
     Pass::after(RETRY, number)
 }
 
-/// Deletes all segments and pages in a folder, and spares foreign files.
+/// Deletes all objects in a folder. It spares foreign files, and the note that keeps an old disk from bringing the topic back.
 async fn empty(store: Arc<dyn Store>, folder: String) -> Result<(), StoreError> {
     let mut after: Option<String> = None;
     loop {
         let listed = store.list(&folder, after.as_deref(), NAMES_AT_ONCE).await?;
         after = listed.get(NAMES_AT_ONCE - 1).map(|it| it.name.clone());
         let mut objects: Vec<_> = listed.into_iter().map(|it| it.name).collect();
-        objects.retain(|name| names::parse(name).is_some());
+        let is_note =
+            |name: &str| notes::parse(name).is_some_and(|it| it.0 != notes::Kind::Deleted);
+        objects.retain(|name| names::parse(name).is_some() || is_note(name));
         if !objects.is_empty() {
             store.delete(&objects).await?;
         }

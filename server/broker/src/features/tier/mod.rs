@@ -3,6 +3,7 @@
 //! [`Tier`] holds this node's store, and `probe.rs` finds out whether that is the cluster's. `upload/` writes the objects and
 //! `cold/` reads them, both within `rate.rs`. `sweep.rs` deletes those of a partition, and `deleted.rs` those of a deleted topic,
 //! unless `history.rs` or `incarnation.rs` has found another cluster in the same folder.
+//! `notes.rs` stores what a recovery needs beside the objects, and `recovery.rs` lets a partition continue from them.
 
 mod adopt;
 pub(crate) mod cold;
@@ -12,8 +13,10 @@ mod history;
 mod incarnation;
 mod listing;
 mod metered;
+mod notes;
 mod probe;
 mod rate;
+mod recovery;
 mod sweep;
 pub(crate) mod upload;
 
@@ -170,6 +173,7 @@ pub(crate) struct Tier {
     comparing: Semaphore,
     /// When this process has written its incarnation to the store.
     announced: tokio::sync::Mutex<Option<Instant>>,
+    searches: recovery::Searches,
 }
 
 impl Tier {
@@ -207,6 +211,7 @@ impl Tier {
             repairing: tokio::sync::Mutex::default(),
             comparing: Semaphore::new(upload::compare::CALLS_AT_ONCE),
             announced: tokio::sync::Mutex::default(),
+            searches: recovery::Searches::default(),
         }
     }
 
@@ -436,6 +441,8 @@ pub(crate) fn spawn_tasks(
     if !delay.is_zero() {
         tasks.spawn_on(incarnation::run(tier(), delay).boxed(), background);
     }
+    let noting = notes::run(tier(), directory.clone(), raft_groups());
+    tasks.spawn_on(noting.boxed(), background);
     let sweeping = sweep::run(tier(), directory.clone(), raft_groups(), (interval, delay));
     tasks.spawn_on(sweeping.boxed(), background);
     tasks.spawn_on(

@@ -200,8 +200,9 @@ impl Sweeper {
         if recovery.count != recoveries_before(position.term) || !self.tier.may_delete() {
             return None;
         }
-        // One without a survivor has started the log here. Nobody has trimmed the objects before that.
-        let floor = recovery.start_offset.cast_unsigned();
+        // One without a survivor has started the log here, unless it has adopted the objects. Nobody has trimmed those before that.
+        let floor = Some(recovery.start_offset.cast_unsigned()).filter(|it| *it <= log_start);
+        let floor = floor.unwrap_or(0);
         let (front_end, from) = position.unswept(swept);
         let mut folder = Folder {
             tier: &self.tier,

@@ -37,9 +37,17 @@ use tokio::sync::Notify;
 use watch::LastSent;
 
 use crate::{
-    Error, Proof, blocking::run_blocking, cluster::liveness::NodeHealth, contract::count,
-    directory::lookup::TopicLookup, log::Log, may, readiness::Readiness, route::Router,
-    tier::hand_over::nodes_without_store, to_the_end::ChangeRunner,
+    Error, Proof,
+    blocking::run_blocking,
+    cluster::liveness::NodeHealth,
+    contract::count,
+    directory::lookup::TopicLookup,
+    log::Log,
+    may,
+    readiness::Readiness,
+    route::Router,
+    tier::{Tier, hand_over::nodes_without_store},
+    to_the_end::ChangeRunner,
 };
 
 pub use overview::Overviews;
@@ -90,6 +98,7 @@ pub struct Placement {
     health: NodeHealth,
     readiness: Arc<Readiness>,
     changes: ChangeRunner,
+    tier: Arc<Tier>,
     overviews: Overviews,
     placer: Mutex<Option<RecentPlacer>>,
     last_sent: LastSent,
@@ -109,6 +118,7 @@ impl Placement {
         health: NodeHealth,
         readiness: Arc<Readiness>,
         changes: ChangeRunner,
+        tier: Arc<Tier>,
         hold_of: HoldOf,
     ) -> Self {
         Self {
@@ -125,6 +135,7 @@ impl Placement {
             health,
             readiness,
             changes,
+            tier,
         }
     }
 

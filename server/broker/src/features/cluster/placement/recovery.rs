@@ -2,9 +2,13 @@
 //!
 //! The order is one command of the catalog. `consensus/groups/recovery.rs` carries it out on each node.
 
+use std::{convert::identity, time::Duration};
+
+use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_consensus::ChangeError;
 use kelda_machine::{
     catalog::{Catalog, Partition, Rejection, Topic, TopicRange},
+    protocol::FOURTH,
     recovery::{Loss, assess},
 };
 use kelda_proto::{
@@ -13,12 +17,20 @@ use kelda_proto::{
     v1,
 };
 use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId};
+use tokio::time::timeout;
 
 use super::{
     Overview, Placement,
     survey::{SURVEYED_MAX, Survey},
 };
-use crate::{Error, Proof, Visibility, catalog, directory::check_name, may};
+use crate::{
+    Error, Proof, Visibility, catalog, directory::check_name, may,
+    tier::hand_over::nodes_without_store,
+};
+
+/// Partitions whose objects are listed at a time, and the time for all of a page.
+const LISTINGS_AT_ONCE: usize = 16;
+const LISTINGS_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Placement {
     /// The most partitions that [`Placement::lost_partitions`] may list now.
@@ -60,14 +72,34 @@ impl Placement {
             })
             .await?;
         let last = survey.replicas.keys().nth(SURVEYED_MAX - 1);
+        let next_page_token = last.map(|id| id.0.to_string()).unwrap_or_default();
+        let losses = survey.replicas.keys().filter_map(|id| survey.loss_of(*id));
+        let mut partitions = Vec::from_iter(losses);
+        let mut adding = Vec::new();
+        for lost in &mut partitions {
+            adding.push(self.add_uploaded(&survey.catalog, lost).boxed());
+        }
+        let adding = stream::iter(adding).for_each_concurrent(LISTINGS_AT_ONCE, identity);
+        // Without an answer of the store, the page names too large a loss.
+        let _ = timeout(LISTINGS_TIMEOUT, adding.boxed()).await;
         Ok(v1::ListLostPartitionsResponse {
-            partitions: survey
-                .replicas
-                .keys()
-                .filter_map(|id| survey.loss_of(*id))
-                .collect(),
-            next_page_token: last.map(|id| id.0.to_string()).unwrap_or_default(),
+            partitions,
+            next_page_token,
         })
+    }
+
+    /// Counts the records as kept that only the store has.
+    async fn add_uploaded(&self, catalog: &Catalog, lost: &mut v1::LostPartition) {
+        // An older node would recover the partition without them.
+        let topic = catalog.topic(&lost.topic);
+        let Some(topic) = topic.filter(|_| catalog.protocol() >= FOURTH) else {
+            return;
+        };
+        let place = (topic, PartitionNumber(lost.partition));
+        let kept_end = lost.kept_end_offset.map(i64::cast_unsigned);
+        if let Some(end) = self.tier.recoverable_end(place, kept_end).await {
+            (lost.kept_end_offset, lost.kept_append_time_ms) = (Some(end.cast_signed()), None);
+        }
     }
 
     /// Forces a partition to go on, if its loss is still the one that the caller has accepted.
@@ -173,7 +205,12 @@ impl Survey {
             .live
             .iter()
             .filter(|node| replicas.get(node).is_none_or(|it| !it.damaged));
-        let sound: Vec<NodeId> = sound.copied().collect();
+        let mut sound: Vec<NodeId> = sound.copied().collect();
+        // Only a node with the store finds the objects of a tiered partition.
+        let lacking = nodes_without_store(&self.catalog);
+        if sound.iter().any(|it| !lacking.contains(it)) {
+            sound.retain(|it| !lacking.contains(it));
+        }
         sound.get(id.among(sound.len().max(1))).copied()
     }
 }

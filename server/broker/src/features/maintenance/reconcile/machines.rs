@@ -29,6 +29,10 @@ pub(super) async fn open(
     let stopped = watch::Sender::default();
     let (raft_group, machine) = match MachineKind::try_from(topic.machine) {
         Ok(MachineKind::Log | MachineKind::Unspecified) => {
+            if topic.was_tiered() {
+                // Boxed, so that it does not make the opening of every partition larger.
+                Box::pin(tier.recover(raft_groups, (topic, number), id)).await?;
+            }
             let opened = raft_groups.open_partition(id, founders).await?;
             let key = Key::new(topic, number);
             let log = Log::new(
