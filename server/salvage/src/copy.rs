@@ -17,7 +17,7 @@ use kelda_storage::{Applied, Entry, EntryKind, Part, RaftGroupStore};
 use prost::Message as _;
 
 use crate::{
-    Batch, Error, Piece, Records,
+    Batch, Error, Piece,
     batch::MALFORMED,
     records::GAP_RECORDS,
     target::{SNAPSHOT_INDEX, Target, applied_state, entry_id},
@@ -56,10 +56,10 @@ impl<'a> PartitionCopy<'a> {
         }
     }
 
-    /// Takes over the objects of these records, before the first piece.
-    pub(crate) fn inherit(&mut self, records: &Records<'_>) -> Result<(), Error> {
-        if let Some(machine) = records.heir()? {
-            (self.cold_end, self.end) = (records.cold_end(), records.cold_end());
+    /// Takes over the objects of this machine, before the first piece.
+    pub(crate) fn inherit(&mut self, heir: Option<Partition>) -> Result<(), Error> {
+        if let Some(machine) = heir {
+            (self.cold_end, self.end) = (machine.next_offset().0, machine.next_offset().0);
             self.log = Some(NewLog::after(self.target, self.group, machine)?);
         }
         Ok(())

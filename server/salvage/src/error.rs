@@ -28,6 +28,12 @@ pub enum Error {
         "none of these directories has the catalog of a cluster: give the --data-dir of the old nodes"
     )]
     NoCluster,
+    /// No directory is given, and the store does not have exactly one cluster that is meant.
+    #[error("{}", match .0.as_slice() {
+        [] => "the tier has no folder with the marker of that cluster: give the --tier of kelda serve".to_owned(),
+        all => format!("the tier has the folders of several clusters: give --tier-folder with one of {}", all.join(", ")),
+    })]
+    NoTierFolder(Vec<String>),
     /// Their logs have nothing to do with each other.
     #[error("{} and {} belong to different clusters: leave one of them out", .0.display(), .1.display())]
     TwoClusters(PathBuf, PathBuf),

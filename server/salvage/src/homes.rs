@@ -1,5 +1,5 @@
-//! Recovers the homes of transactions. Only their schedules go into a new cluster: it has no stages, so a decision, an
-//! idempotency key or a Kafka writer would report records as committed that it lacks.
+//! Recovers the homes of transactions. Only their schedules go into a new cluster: an idempotency key or a Kafka writer
+//! could report records as committed that it lacks.
 
 use std::collections::BTreeSet;
 
@@ -36,11 +36,16 @@ impl Home {
         Ok(damaged.unwrap_or_default())
     }
 
+    /// Those of the transactions that it has committed, and not yet forgotten.
+    pub(crate) fn decisions(&self) -> impl Iterator<Item = StoredDecision> {
+        let rows = self.table.writes.iter().flat_map(|it| &it.rows);
+        rows.filter_map(|row| decode(row, DECISIONS))
+    }
+
     /// Whether it has committed any of these transactions.
     pub(crate) fn has_decided(&self, ids: &BTreeSet<TransactionId>) -> bool {
-        let rows = self.table.writes.iter().flat_map(|it| &it.rows);
-        rows.filter_map(|row| decode::<StoredDecision>(row, DECISIONS)?.transaction)
-            .any(|id| ids.contains(&id))
+        let mut decided = self.decisions().filter_map(|it| it.transaction);
+        decided.any(|id| ids.contains(&id))
     }
 
     /// Writes the schedules whose topic has an id in the new cluster.

@@ -89,8 +89,16 @@ impl Walk {
         walk
     }
 
+    /// Walks to the end of the log, without a look at the applied entries.
+    pub(crate) fn to_end(log: &Log<'_>) -> Result<Self, Error> {
+        let mut walk = Self::new(log);
+        walk.skip_applied(log);
+        while walk.step(log)?.is_some() {}
+        Ok(walk)
+    }
+
     /// Goes on at the applied state, if that is still ahead.
-    pub(crate) fn skip_applied(&mut self, log: &Log<'_>) {
+    fn skip_applied(&mut self, log: &Log<'_>) {
         let Some(applied) = self.applied.take() else {
             return;
         };

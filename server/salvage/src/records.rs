@@ -13,7 +13,7 @@ use crate::{
     base::Base,
     offsets::Walk,
     staged::Staged,
-    tier::{Folder, Listing, Uploaded},
+    tier::{Folder, Listing, Newer, Uploaded},
 };
 
 /// Offsets that are left out after a log whose end is lost: a volume of the default size would need seven records in each byte.
@@ -63,12 +63,22 @@ impl Piece {
 impl<'a> Records<'a> {
     /// Without a `folder`, the records that only the tier has are lost.
     pub(crate) fn new(log: Log<'a>, folder: Option<Folder<'a>>) -> Result<Self, Error> {
+        Self::continued(log, folder, Newer::default())
+    }
+
+    /// The same with the trims and objects that only the store knows.
+    pub(crate) fn continued(
+        log: Log<'a>,
+        folder: Option<Folder<'a>>,
+        newer: Newer,
+    ) -> Result<Self, Error> {
         // A trim comes after the records that it deletes, and may not be applied yet.
-        let mut ahead = Walk::new(&log);
-        ahead.skip_applied(&log);
-        while ahead.step(&log)?.is_some() {}
+        let mut ahead = Walk::to_end(&log)?;
+        ahead.log_start = ahead.log_start.max(newer.log_start);
         let base = Base::find(&log, &ahead)?;
-        let listing = Listing::find(&log, &ahead)?;
+        let listing = newer
+            .listing
+            .map_or_else(|| Listing::find(&log, &ahead), Ok)?;
         let uploaded_end = listing.end;
         let log_start = match base.is_begun || uploaded_end > 0 || folder.is_some() {
             true => ahead.log_start,
@@ -194,6 +204,16 @@ impl<'a> Records<'a> {
             .iter()
             .flat_map(Partition::stages)
             .map(|it| it.transaction)
+    }
+
+    /// After the last piece: the state at the end of the log, unless damage has cost it.
+    pub(crate) fn machine(&self) -> Option<&Partition> {
+        self.walk.machine.as_ref()
+    }
+
+    /// See [`Staged::resolve`].
+    pub(crate) fn resolve(&mut self, batch: Batch) -> Result<Option<Batch>, Error> {
+        self.staged.resolve(&self.log, batch)
     }
 
     pub(crate) fn has_met_damage(&self) -> bool {

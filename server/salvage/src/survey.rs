@@ -170,7 +170,8 @@ impl Survey<'_> {
             .target
             .map(|it| PartitionCopy::new(it, partition.group, log_start));
         if let Some(records) = &mut records {
-            copy.as_mut().map_or(Ok(()), |copy| copy.inherit(records))?;
+            copy.as_mut()
+                .map_or(Ok(()), |copy| copy.inherit(records.heir()?))?;
             while let Some(piece) = records.read_kept()? {
                 self.count(&piece, &mut report);
                 copy.as_mut().map_or(Ok(()), |copy| copy.write(piece))?;

@@ -101,6 +101,6 @@ fn drop_dangling(group: &mut TableWrite) {
     });
 }
 
-fn decode(row: &TableRow) -> Option<Row> {
+pub(crate) fn decode(row: &TableRow) -> Option<Row> {
     GroupRow::decode(row.value.clone()?).ok()?.row
 }

@@ -14,6 +14,7 @@ use kelda_proto::{
 
 use super::{
     GroupsPlan, PartitionPlan, Rewind, Risk,
+    commits::Commits,
     replicas::Replicas,
     topics::{RESTORE_ID, Topics},
 };
@@ -44,11 +45,13 @@ impl<'a> Import<'a> {
         &self,
         replicas: &Replicas<'_>,
         placed: &CatalogPartition,
+        commits: &mut Commits,
         target: Option<&Target>,
     ) -> Result<GroupsPlan, Error> {
         let (groups, mut plan) = choose(replicas, placed)?;
         let mut table = Table::default();
-        for old in groups {
+        for mut old in groups {
+            commits.publish_group(&mut old, plan.origin.risk != Risk::Damaged, self.now());
             let name = old.group.clone();
             let new = self.convert(old, &mut plan.rewinds);
             match new.is_some_and(|it| table.apply(&it).is_ok()) {
@@ -65,6 +68,13 @@ impl<'a> Import<'a> {
         Ok(plan)
     }
 
+    fn now(&self) -> Now {
+        Now {
+            steady_ms: 0,
+            wall_ms: self.topics.now_ms,
+        }
+    }
+
     /// `None` if its rows contradict each other.
     fn convert(&self, old: TableWrite, rewinds: &mut Vec<Rewind>) -> Option<TableWrite> {
         let catalog = &self.topics.restoring;
@@ -72,11 +82,7 @@ impl<'a> Import<'a> {
             .rows
             .into_iter()
             .filter_map(|it| Some((it.key, it.value?)));
-        let now = Now {
-            steady_ms: 0,
-            wall_ms: self.topics.now_ms,
-        };
-        let mut group = ConsumerGroup::restore([], now, 0).ok()?;
+        let mut group = ConsumerGroup::restore([], self.now(), 0).ok()?;
         for page in Export::of(&old.group, rows.collect(), catalog).ok()? {
             let request = ImportGroupRequest {
                 page: Some(page.ok()?),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kelda_machine::compaction::RestoredBase;
+use kelda_machine::{compaction::RestoredBase, partition::Partition};
 use kelda_proto::{
     batch::crc32c,
     internal::v1::{CatalogPartition, CatalogState, PartitionState},
@@ -11,6 +11,8 @@ use prost::Message as _;
 
 use super::{
     PartitionPlan, Risk,
+    adoption::Adoption,
+    commits::Shares,
     replicas::{Replica, Replicas},
 };
 use crate::{
@@ -18,7 +20,7 @@ use crate::{
     copy::PartitionCopy,
     saved::Saved,
     target::{ENTRY_BYTES, Target},
-    tier::Folder,
+    tier::{Folder, Uploaded},
 };
 
 struct Output<'a> {
@@ -40,41 +42,51 @@ struct Spare<'a> {
     next: Option<Batch>,
 }
 
+/// Where the records of a partition are.
+pub(super) struct Inputs<'a> {
+    pub(super) replicas: Replicas<'a>,
+    pub(super) folder: Option<Folder<'a>>,
+    pub(super) adoption: Adoption,
+    pub(super) shares: Shares<'a>,
+}
+
 /// Writes the partition, if there is a target. Adds the topic for its unplaced records to `catalog`. The result
 /// lacks its name.
-pub(super) fn recover<'a>(
-    replicas: Replicas<'a>,
-    folder: Option<Folder<'a>>,
+pub(super) fn recover(
+    mut inputs: Inputs<'_>,
     placed: &CatalogPartition,
     catalog: &mut CatalogState,
     target: Option<&Target>,
     progress: &mut dyn FnMut(u64),
 ) -> Result<PartitionPlan, Error> {
-    let mut plan = PartitionPlan {
-        origin: replicas.origin(0, &placed.replicas),
-        ..PartitionPlan::default()
+    let (replicas, adoption) = (inputs.replicas, inputs.adoption);
+    let mut output = Output {
+        plan: PartitionPlan::default(),
+        committed_end: committed_end(&replicas),
+        cold_end: 0,
+        copy: None,
+        progress,
+        filled: BTreeMap::new(),
     };
-    let committed_end = replicas.ranked.iter().map(applied_end).fold(0, u64::max);
+    output.plan.origin = replicas.origin(0, &placed.replicas);
+    output.note(&adoption);
     let mut ranked = replicas.ranked.into_iter();
-    let Some(best) = ranked.next() else {
-        return Ok(plan);
+    let Some(best) = ranked.next().filter(|_| !adoption.replaces_log) else {
+        if output.plan.origin.directory.is_none() {
+            inputs.shares.due(None, &output.plan);
+        }
+        let listing = adoption.newer.listing.unwrap_or_default();
+        let uploaded = inputs.folder.map(|it| Uploaded::whole(it, listing));
+        output.begin(adoption.newer.log_start, placed, target);
+        uploaded.map_or(Ok(()), |it| output.adopt(it))?;
+        return output.finish_copy().map(|()| output.plan);
     };
     let mut spares = ranked
         .map(|it| Spare::new(it, &best))
         .collect::<Result<Vec<_>, _>>()?;
-    let mut records = Records::new(best.log, folder)?;
-    let start = records.log_start();
-    (plan.log_start_offset, plan.end_offset) = (start, start);
-    let mut copy = target.map(|it| PartitionCopy::new(it, placed.group, start));
-    copy.as_mut().map_or(Ok(()), |it| it.inherit(&records))?;
-    let mut output = Output {
-        plan,
-        committed_end,
-        cold_end: records.cold_end(),
-        copy,
-        progress,
-        filled: BTreeMap::new(),
-    };
+    let mut records = Records::continued(best.log, inputs.folder, adoption.newer)?;
+    output.begin(records.log_start(), placed, target);
+    output.inherit(records.cold_end(), records.heir()?)?;
     while let Some(piece) = records.read_kept()? {
         match piece {
             Piece::Batch(batch) => output.add(batch)?,
@@ -87,6 +99,10 @@ pub(super) fn recover<'a>(
             }
             Piece::Hole(hole) => output.fill(hole, &mut spares)?,
         }
+    }
+    // Otherwise the old cluster has gone on, and has published the stages itself.
+    if !adoption.is_ahead {
+        output.publish(&mut records, inputs.shares)?;
     }
     output.finish_copy()?;
     // If no hole is left, the others were repeats that the node has refused.
@@ -106,12 +122,67 @@ fn needed_bytes(batch: &Batch) -> u64 {
     batch.bytes() * 8 / 7 + ENTRY_BYTES as u64
 }
 
+pub(super) fn committed_end(replicas: &Replicas<'_>) -> u64 {
+    replicas.ranked.iter().map(applied_end).fold(0, u64::max)
+}
+
 fn applied_end(replica: &Replica<'_>) -> u64 {
     Saved::<PartitionState>::applied(&replica.log)
         .map_or(0, |it| it.machine.next_offset.cast_unsigned())
 }
 
 impl<'a> Output<'a> {
+    fn note(&mut self, adoption: &Adoption) {
+        let risk = &mut self.plan.origin.risk;
+        if adoption.has_diverged {
+            *risk = Risk::Diverged;
+        } else if adoption.is_ahead && *risk != Risk::Diverged {
+            // Only committed records are uploaded.
+            (*risk, self.committed_end) = (Risk::Tier, u64::MAX);
+        }
+        self.plan.omitted_objects = adoption.omitted_objects;
+    }
+
+    fn begin(&mut self, start: u64, placed: &CatalogPartition, target: Option<&'a Target>) {
+        (self.plan.log_start_offset, self.plan.end_offset) = (start, start);
+        self.copy = target.map(|it| PartitionCopy::new(it, placed.group, start));
+    }
+
+    fn inherit(&mut self, cold_end: u64, heir: Option<Partition>) -> Result<(), Error> {
+        self.cold_end = cold_end;
+        self.copy.as_mut().map_or(Ok(()), |it| it.inherit(heir))
+    }
+
+    /// Takes over and verifies objects that have all records.
+    fn adopt(&mut self, mut uploaded: Uploaded<'_>) -> Result<(), Error> {
+        self.inherit(
+            uploaded.cold_end,
+            uploaded.heir(self.plan.log_start_offset)?,
+        )?;
+        while self.plan.end_offset < self.cold_end {
+            match uploaded.fill(Cause::Lost.of(self.plan.end_offset..self.cold_end))? {
+                Piece::Batch(batch) => self.add(batch)?,
+                Piece::Hole(hole) => self.lose(hole.end_offset, hole.cause)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Appends the staged batches of committed transactions.
+    fn publish(&mut self, records: &mut Records<'_>, mut shares: Shares<'_>) -> Result<(), Error> {
+        for (id, mut staged) in shares.due(records.machine(), &self.plan) {
+            staged.base_offset = self.plan.end_offset;
+            let end = staged.end_offset();
+            let batch = records.resolve(staged)?.filter(|it| !it.header.lost);
+            shares.note(id, batch.as_ref().map(|it| it.base_offset));
+            match batch {
+                Some(batch) => self.add(batch)?,
+                None => self.lose(end, Cause::Lost)?,
+            }
+        }
+        Ok(())
+    }
+
     fn add(&mut self, batch: Batch) -> Result<(), Error> {
         (self.progress)(batch.bytes());
         let (plan, end) = (&mut self.plan, batch.end_offset());

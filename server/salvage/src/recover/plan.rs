@@ -24,6 +24,10 @@ pub struct Plan {
     pub omitted_topics: Vec<String>,
     /// Topics that are made up for logs which the catalog does not know.
     pub unnamed_topics: Vec<String>,
+    /// Topics that are made up for objects without a description, as release 0.4 wrote them. They have unlimited retention.
+    pub topics_without_settings: Vec<String>,
+    /// Whether two clusters have written to the tier, so that it may have records of both.
+    pub has_tier_conflict: bool,
     /// Whether any topic may have objects in a tier.
     pub has_tier: bool,
     /// The missing and damaged objects of the tier.
@@ -34,6 +38,17 @@ pub struct Plan {
     pub consumer_groups: Vec<GroupsPlan>,
     /// Transactions and schedules.
     pub transactions: TransactionsReport,
+    /// The committed transactions that are known to lack a share.
+    pub torn_transactions: Vec<TornTransaction>,
+}
+
+/// A committed transaction of which the new cluster has only a part.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+pub struct TornTransaction {
+    /// As its producer got it.
+    pub id: String,
+    /// The partitions and consumer groups that lack their share, for people.
+    pub lost_shares: Vec<String>,
 }
 
 /// An old directory.
@@ -68,9 +83,11 @@ pub enum Risk {
     Majority,
     /// Also those that only the missing replicas had.
     Minority,
+    /// Those that were not uploaded: the tier has more than any directory.
+    Tier,
     /// Also those in a damaged part of its log.
     Damaged,
-    /// Those of another directory, whose node has committed other entries at the same indexes.
+    /// Those of another directory or of the tier, which has other entries at the same places.
     Diverged,
     /// All.
     #[default]
@@ -105,6 +122,8 @@ pub struct PartitionPlan {
     pub unplaced_records: u64,
     /// The topic in which the new cluster has those, if there are any.
     pub unplaced_topic: Option<String>,
+    /// Number of segments in the tier whose records it lacks, since they are damaged or do not fit its history.
+    pub omitted_objects: u64,
 }
 
 /// A partition of `__groups`.
@@ -146,12 +165,19 @@ impl Plan {
         let mut origins = origins
             .chain(tables.iter().map(|it| &it.origin))
             .chain([&self.catalog]);
-        self.lost = origins.any(|it| !matches!(it.risk, Risk::Majority | Risk::Minority))
+        self.lost = origins
+            .clone()
+            .any(|it| !matches!(it.risk, Risk::Majority | Risk::Minority | Risk::Tier))
             || tables
                 .iter()
                 .any(|it| !it.lost.is_empty() || !it.rewinds.is_empty())
             || !self.transactions.incomplete_partitions.is_empty()
+            || !self.torn_transactions.is_empty()
             || !self.unnamed_topics.is_empty();
+        // Nothing shows that several directories are of one moment.
+        let is_one_moment =
+            self.directories.len() == 1 && origins.all(|it| it.risk == Risk::Majority);
+        self.transactions.may_tear &= self.lost || !is_one_moment;
     }
 }
 

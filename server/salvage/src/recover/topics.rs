@@ -10,9 +10,9 @@ use kelda_proto::{
 };
 use kelda_types::{CATALOG_GROUP, RaftGroupId};
 
-use super::{DEFAULT_NAME, Origin, Risk, replicas::Replicas};
+use super::{DEFAULT_NAME, Origin, Risk, inventory::Inventory, replicas::Replicas};
 use crate::{
-    Error, Source,
+    Error, Source, Tier,
     catalog::{has_records, made_up},
     target::move_to_one_node,
 };
@@ -30,38 +30,44 @@ pub(super) struct Topics {
     pub(super) origin: Origin,
     pub(super) omitted: Vec<String>,
     pub(super) unnamed: Vec<String>,
+    pub(super) inventory: Inventory,
     pub(super) now_ms: i64,
 }
 
 impl Topics {
-    pub(super) fn choose(sources: &[Source], now_ms: i64) -> Result<Self, Error> {
-        let replicas = Replicas::find(sources, CATALOG_GROUP)?;
-        let whole = replicas
-            .ranked
-            .iter()
-            .position(|it| it.source.is_catalog_whole());
-        let chosen = whole.unwrap_or(0);
-        let mut state = replicas
-            .ranked
-            .get(chosen)
-            .ok_or(Error::NoCluster)?
-            .source
-            .catalog
-            .clone();
-        let mut origin = replicas.origin(chosen, &[]);
-        if whole.is_none() {
-            origin.risk = Risk::Damaged;
-        }
+    /// Without `sources`, `cluster_id` names a folder of the tier.
+    pub(super) fn choose(
+        sources: &[Source],
+        tier: &Tier,
+        cluster_id: &str,
+        now_ms: i64,
+    ) -> Result<Self, Error> {
+        let (mut state, origin, is_whole) = match sources {
+            [] => (Catalog::new().state(), Origin::default(), false),
+            _ => newest_catalog(sources)?,
+        };
+        cluster_id.clone_into(&mut state.cluster_id);
         let others = sources
             .iter()
             .filter(|it| it.is_catalog_whole())
             .flat_map(Source::topics);
         let kept: BTreeSet<_> = state.topics.iter().map(identity).collect();
-        let omitted: BTreeSet<_> = others
+        let mut omitted: BTreeSet<_> = others
             .filter(|it| !kept.contains(&identity(it)))
             .map(|it| it.name.clone())
             .collect();
-        let unnamed = name_unknown_logs(&mut state, sources, whole.is_some())?;
+        let unnamed = name_unknown_logs(&mut state, sources, is_whole)?;
+        // A partition that only the tier has must not meet the log of another.
+        for source in sources {
+            let last = source.remains.groups()?.last().map_or(0, |it| it.0);
+            state.next_group_id = state.next_group_id.max(last + 1);
+        }
+        let mut inventory = Inventory::take(tier, &mut state)?;
+        if let Some(last) = inventory.last_cluster().filter(|_| sources.is_empty()) {
+            last.clone_into(&mut state.cluster_id);
+        }
+        inventory.update(&mut state, is_whole);
+        omitted.extend(inventory.omitted.iter().cloned());
         let old = state.topics.clone();
         move_to_one_node(&mut state, DEFAULT_NAME);
         renumber(&mut state, now_ms);
@@ -78,6 +84,7 @@ impl Topics {
             origin,
             omitted: omitted.into_iter().collect(),
             unnamed,
+            inventory,
             now_ms,
         })
     }
@@ -100,6 +107,22 @@ impl Topics {
             .filter(|it| !(may_clash && it.catalog.topics.iter().any(clashes)));
         Replicas::find(sources, RaftGroupId(placed.group))
     }
+}
+
+/// Returns whether it is whole, too.
+fn newest_catalog(sources: &[Source]) -> Result<(CatalogState, Origin, bool), Error> {
+    let replicas = Replicas::find(sources, CATALOG_GROUP)?;
+    let whole = replicas
+        .ranked
+        .iter()
+        .position(|it| it.source.is_catalog_whole());
+    let chosen = whole.unwrap_or(0);
+    let replica = replicas.ranked.get(chosen).ok_or(Error::NoCluster)?;
+    let mut origin = replicas.origin(chosen, &[]);
+    if whole.is_none() {
+        origin.risk = Risk::Damaged;
+    }
+    Ok((replica.source.catalog.clone(), origin, whole.is_some()))
 }
 
 fn identity(topic: &CatalogTopic) -> (u64, i64) {

@@ -15,15 +15,23 @@ use crate::{
 };
 
 /// See the module.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Listing {
     /// In ascending order: first pages, then segments. All end after the log start.
-    pub(super) objects: Vec<TierObject>,
+    pub(crate) objects: Vec<TierObject>,
     /// The uploaded end; 0 before the first upload.
     pub(crate) end: u64,
     /// No description is missing before this offset, so the offsets between objects were lost before their upload.
     pub(super) whole_end: u64,
     pub(super) falls: Vec<Fall>,
+}
+
+/// What the store knows of a partition beyond its log.
+#[derive(Default)]
+pub(crate) struct Newer {
+    pub(crate) log_start: u64,
+    /// It takes the place of the log's.
+    pub(crate) listing: Option<Listing>,
 }
 
 impl Listing {

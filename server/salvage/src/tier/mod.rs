@@ -15,11 +15,14 @@ use std::{
 use bytes::Bytes;
 use kelda_proto::internal::v1::{CatalogTier, CatalogTopic, TierObject};
 use kelda_tier::{Damage, Store, StoreError, names};
-pub(crate) use listing::Listing;
+pub(crate) use listing::{Listing, Newer};
 use tokio::runtime::{Builder, Runtime};
 pub(crate) use uploaded::Uploaded;
 
 use crate::{Error, FileReport};
+
+/// A node that fails while it proposes a marker may leave a further one.
+const MARKERS_MAX: usize = 1000;
 
 /// The tier of one cluster. The default has no store, and refuses to go on where one is needed.
 #[derive(Default)]
@@ -32,8 +35,9 @@ pub struct Tier {
 }
 
 /// Where the objects of one partition are.
+#[derive(Clone)]
 pub(crate) struct Folder<'a> {
-    tier: &'a Tier,
+    pub(crate) tier: &'a Tier,
     topic: String,
     marker: String,
     name: String,
@@ -56,6 +60,65 @@ impl Tier {
             is_skipped: true,
             ..Self::default()
         }
+    }
+
+    /// Reads only the objects that it needs to describe the others, and trusts that those are sound.
+    #[must_use]
+    pub fn unverified(self) -> Self {
+        Self {
+            is_skipped: true,
+            ..self
+        }
+    }
+
+    /// Makes requests to the store. Without one, the result is empty.
+    pub(crate) fn run<T: Default>(
+        &self,
+        work: impl AsyncFnOnce(&dyn Store) -> Result<T, StoreError>,
+    ) -> Result<T, Error> {
+        let Some((store, runtime)) = &self.store else {
+            return Ok(T::default());
+        };
+        let result = runtime.block_on(async { work(&**store).await });
+        result.map_err(|error| Error::TierFailed(error.to_string()))
+    }
+
+    /// The markers in the folder of a cluster.
+    pub(crate) fn markers(&self, root: &str) -> Result<Vec<u64>, Error> {
+        if root.is_empty() {
+            return Ok(Vec::new());
+        }
+        let prefix = names::marker(root, "");
+        let listed = self.run(async |it| it.list(root, Some(&prefix), MARKERS_MAX).await)?;
+        let ids = listed.iter().filter_map(|it| it.name.strip_prefix(&prefix));
+        Ok(Vec::from_iter(
+            ids.filter_map(|it| u64::from_str_radix(it, 16).ok()),
+        ))
+    }
+
+    /// The folders of the clusters that use the store.
+    pub(crate) fn roots(&self) -> Result<Vec<String>, Error> {
+        let (mut roots, mut after) = (Vec::new(), None::<String>);
+        while let Some(next) = self
+            .run(async |it| it.list("", after.as_deref(), 1).await)?
+            .pop()
+        {
+            // This sorts after the names in that folder.
+            let folder = next.name.split_once('/').map(|it| it.0.to_owned());
+            let end = folder.as_ref().map(|it| format!("{it}/~"));
+            after = end.max(Some(next.name));
+            if let Some(root) = folder.filter(|it| roots.last() != Some(it))
+                && !self.markers(&root)?.is_empty()
+            {
+                roots.push(root);
+            }
+        }
+        Ok(roots)
+    }
+
+    pub(crate) fn note_damaged(&self, names: Vec<String>) {
+        let problems = names.into_iter().map(|it| (it, "is damaged".to_owned()));
+        self.damaged.borrow_mut().extend(problems);
     }
 
     /// `None` if the catalog knows of no objects of this topic.

@@ -16,8 +16,9 @@ use kelda_machine::{
         Partition,
         tier::{is_page, object_from},
     },
+    recovery::heir,
 };
-use kelda_proto::internal::v1::{PartitionState, TierObject, TierState};
+use kelda_proto::internal::v1::{PartitionSnapshot, TierObject};
 use kelda_storage::salvage::Log;
 use kelda_tier::{object, page};
 use kelda_types::Offset;
@@ -64,13 +65,21 @@ impl<'a> Uploaded<'a> {
         let last_cold = objects.iter().rfind(|it| it.end_offset <= local_start);
         let cold_end = last_cold.map_or(0, |it| it.end_offset);
         Ok(Self {
-            folder,
-            listing,
             cold_end,
+            ..Self::whole(folder, listing)
+        })
+    }
+
+    /// Without a log, a new cluster takes over all objects.
+    pub(crate) fn whole(folder: Folder<'a>, listing: Listing) -> Self {
+        Self {
+            folder,
+            cold_end: listing.end,
+            listing,
             page: None,
             segments: Vec::new(),
             batches: VecDeque::new(),
-        })
+        }
     }
 
     /// A new cluster takes over the objects before this offset unverified.
@@ -85,30 +94,12 @@ impl<'a> Uploaded<'a> {
     pub(crate) fn heir(&self, log_start: u64) -> Result<Option<Partition>, Error> {
         let mut objects = self.listing.objects.clone();
         objects.retain(|it| it.end_offset <= self.cold_end);
-        let Some(last) = objects.last().copied() else {
+        if objects.is_empty() {
             return Ok(None);
-        };
-        let mut falls = self.listing.falls.clone();
-        falls.retain(|it| it.offset < self.cold_end.cast_signed());
-        let last_page = objects.iter().copied().rfind(is_page);
-        let state = PartitionState {
-            log_start_offset: log_start.cast_signed(),
-            next_offset: self.cold_end.cast_signed(),
-            end_bytes: last.end_bytes,
-            append_time_ms: last.append_time_ms,
-            max_timestamp_ms: last.max_timestamp_ms,
-            falls,
-            tier: Some(TierState {
-                uploaded_end_offset: self.cold_end,
-                uploaded_end_bytes: last.end_bytes,
-                paged_end_offset: last_page.map_or(0, |it| it.end_offset),
-                local_start_offset: self.cold_end,
-            }),
-            ..PartitionState::default()
-        };
-        Ok(Some(
-            Partition::restore(state, [])?.with_tier_objects(objects)?,
-        ))
+        }
+        let mut earlier = PartitionSnapshot::default();
+        earlier.state.get_or_insert_default().falls = self.listing.falls.clone();
+        Ok(Some(heir(earlier, log_start, objects)?))
     }
 
     /// The first piece of a hole in the log: a batch of the tier, or a part of that hole. Holes must come in ascending order.

@@ -5,6 +5,7 @@ mod checks;
 mod conditions;
 mod homes;
 mod locks;
+mod recover;
 mod salvage;
 mod snapshot;
 

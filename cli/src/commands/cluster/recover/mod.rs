@@ -29,18 +29,18 @@ use crate::{
     parse::path::directory,
 };
 
-/// Make a new cluster from the data directories that are left: a survivor, or disk snapshots
+/// Make a new cluster from what is left: a survivor's data directory, disk snapshots, or only the tier
 ///
 /// Stop all nodes first. The command shows what each partition may lose, asks, and writes a cluster of one node, which empty
 /// nodes then join. Records keep their offsets, and topics get new ids. Once it has succeeded, no node starts on the old
-/// directories. The exit code is 6 if it has done its work, but something is known to be lost.
+/// directories. With --tier, it adds the topics and records that only the tier has. The exit code is 6 if it has done its work, but something is known to be lost.
 ///
 /// JSON: lost, node_name, needed_bytes, directories, catalog, omitted_topics, unnamed_topics, partitions, consumer_groups,
-/// transactions, has_tier, damaged_objects.
+/// transactions, torn_transactions, has_tier, has_tier_conflict, topics_without_settings, damaged_objects.
 #[derive(Debug, Args)]
 pub(crate) struct Recover {
     /// Data directory of each old node; join the directories of a node that has several with commas
-    #[arg(value_name = "DIRECTORY", required = true)]
+    #[arg(value_name = "DIRECTORY", required_unless_present = "tier")]
     directories: Vec<PathBuf>,
     /// The new data directory; it must be empty, or not exist
     #[arg(long, value_name = "DIRECTORY", value_parser = directory, required_unless_present = "dry_run")]
@@ -51,6 +51,14 @@ pub(crate) struct Recover {
     /// Bucket or directory of the tiered topics, as for `kelda serve`; it is only read
     #[arg(long, value_name = "LOCATION", value_parser = Location::of_tier)]
     tier: Option<Location>,
+    /// Without directories: the folder of the cluster, if the tier has several
+    #[arg(
+        long,
+        value_name = "NAME",
+        requires = "tier",
+        conflicts_with = "directories"
+    )]
+    tier_folder: Option<String>,
     /// Leave the objects of tiered topics unread, and trust that they are sound
     #[arg(long)]
     skip_tier: bool,
@@ -70,11 +78,18 @@ impl Recover {
         let nodes: Vec<_> = self.directories.iter().map(|it| split(it)).collect();
         let progress = Progress::start();
         let tier = match &self.tier {
+            Some(location) if self.skip_tier && nodes.is_empty() => {
+                Tier::new(open_tier(location))?.unverified()
+            }
             _ if self.skip_tier => Tier::skipped(),
             Some(location) => Tier::new(open_tier(location))?,
             None => Tier::default(),
         };
-        let recovery = Recovery::open(&nodes, self.node_id.clone(), tier, clock::now_ms())?;
+        let (name, now_ms) = (self.node_id.clone(), clock::now_ms());
+        let recovery = match nodes.is_empty() {
+            true => Recovery::from_tier(tier, self.tier_folder.as_deref(), name, now_ms)?,
+            false => Recovery::open(&nodes, name, tier, now_ms)?,
+        };
         let plan = recovery.plan(&mut |bytes| progress.add(bytes))?;
         drop(progress);
         self.output.output.print(&plan, view::text)?;
@@ -121,6 +136,9 @@ fn write(recovery: &Recovery, plan: &Plan, dir: &Path) -> Result<(), Failure> {
     write_stderr("note: retention is held until you run: kelda topic release --all");
     if plan.has_tier {
         write_stderr(storage::TIER_NOTE);
+        write_stderr(
+            "note: the new cluster deletes and notes nothing in the tier until you run: kelda cluster adopt-tier",
+        );
     }
     if plan.lost {
         let message = format!("{dir} is ready, but lacks the data that the report lists");

@@ -44,7 +44,10 @@ fn table(plan: &Plan) -> Table {
         "MAY LOSE",
     ]);
     let mut row = |topic: &str, partition: String, origin: &Origin, keeps: String, newer: &str| {
-        let from = origin.directory.as_deref().unwrap_or("-").to_owned();
+        let from = match origin.risk {
+            Risk::Tier => "the tier".to_owned(),
+            _ => origin.directory.as_deref().unwrap_or("-").to_owned(),
+        };
         let replicas = format!("{} of {}", origin.replicas_found, origin.replicas);
         table.row([
             topic.to_owned(),
@@ -55,11 +58,15 @@ fn table(plan: &Plan) -> Table {
             may_lose(origin.risk, newer),
         ]);
     };
+    let keeps = match plan.directories.is_empty() {
+        true => "only the tiered topics",
+        false => "topics, quotas, tokens and grants",
+    };
     row(
         "(catalog)",
         "-".to_owned(),
         &plan.catalog,
-        "topics, quotas, tokens and grants".to_owned(),
+        keeps.to_owned(),
         "newer changes",
     );
     for it in &plan.consumer_groups {
@@ -104,8 +111,11 @@ fn may_lose(risk: Risk, newer: &str) -> String {
     match risk {
         Risk::Majority => format!("{newer}, if the cluster ran on after these copies"),
         Risk::Minority => newer.to_owned(),
+        Risk::Tier => format!("{newer}, which were not uploaded"),
         Risk::Damaged => format!("damaged entries, and {newer}"),
-        Risk::Diverged => format!("the conflicting writes of another directory, and {newer}"),
+        Risk::Diverged => {
+            format!("the conflicting writes of another directory or of the tier, and {newer}")
+        }
         Risk::NoReplica => "everything: no replica is left".to_owned(),
     }
 }
@@ -116,8 +126,17 @@ fn losses(plan: &Plan) -> Vec<String> {
         .map(|it| format!("{} {}", it.path, it.problem))
         .collect();
     lines.extend(plan.damaged_objects.iter().map(damaged_object));
+    if plan.directories.is_empty() {
+        lines.push("without a data directory, all topics that were not tiered are lost, and all consumer groups, schedules, quotas, tokens and grants".to_owned());
+    }
+    if plan.has_tier_conflict {
+        lines.push("two clusters have written to the tier, so it may have records of both, and its trims and deletions do not count".to_owned());
+    }
     for name in &plan.omitted_topics {
-        lines.push(format!("an earlier topic {name} is left out, since the newest catalog lacks it: kelda storage dump prints its records"));
+        lines.push(format!("an earlier topic {name} is left out, since the newest catalog lacks it: kelda storage dump prints the records that a directory has"));
+    }
+    for name in &plan.topics_without_settings {
+        lines.push(format!("topic {name} has objects without a name, settings or schema, as release 0.4 wrote them: it gets unlimited retention and one replica"));
     }
     for name in &plan.unnamed_topics {
         lines.push(format!(
@@ -130,6 +149,12 @@ fn losses(plan: &Plan) -> Vec<String> {
                 .iter()
                 .map(|lost| located(&it.topic, it.partition, &range(lost))),
         );
+        if it.omitted_objects > 0 {
+            let objects = counted(it.omitted_objects, "object");
+            let text =
+                format!("it leaves out {objects} of the tier, for damage or another history");
+            lines.push(located(&it.topic, it.partition, &text));
+        }
         if let Some(topic) = &it.unplaced_topic {
             let records = counted(it.unplaced_records, "sound record");
             let text = format!("the offsets of {records} are lost: topic {topic} has them");
@@ -137,6 +162,13 @@ fn losses(plan: &Plan) -> Vec<String> {
         }
     }
     lines.extend(plan.consumer_groups.iter().flat_map(group_losses));
+    lines.extend(plan.torn_transactions.iter().map(|it| {
+        let shares = it.lost_shares.join("; ");
+        format!(
+            "transaction {} is torn: it has lost its share in {shares}",
+            it.id
+        )
+    }));
     lines.extend(transactions(&plan.transactions));
     lines
 }

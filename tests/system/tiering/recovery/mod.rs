@@ -1,5 +1,8 @@
 //! The storage commands and `cluster recover` on a tiered topic.
 
+mod bucket;
+mod forced;
+
 use std::{
     fs,
     path::{Path, PathBuf},
@@ -12,8 +15,9 @@ use support::{TestNode, cluster::Build, wait::eventually};
 use tempfile::TempDir;
 
 use crate::tiering::fixtures::{
-    Bucket, alter, assert_reads, cold, create, describe, produce, tiered, trim, uploaded,
+    Bucket, alter, assert_reads, cold, create, describe, produce, retried, tiered, trim, uploaded,
 };
+use crate::tiering::objects::gone;
 
 /// It lies within a batch.
 const LOG_START: i64 = 5;
