@@ -49,7 +49,7 @@ pub use changes::{ChangeError, Changed, answer, asked};
 pub use groups::Groups;
 pub use groups::group::{Group, OpenError, PartitionGroup, Proposal, ProposeError};
 pub use groups::leaving::Standing;
-pub use groups::recovery_from_tier::DueRecovery;
+pub use groups::recovery_from_tier::{DueRecovery, Uploaded};
 pub use leadership::members::{Led, Members};
 pub use leadership::progress::Progress;
 pub use machines::{CatalogView, PartitionView, TableGroup};

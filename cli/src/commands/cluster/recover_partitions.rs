@@ -87,7 +87,7 @@ impl RecoverPartitions {
             Ok(Ok(true))
         ) {
             return Err(Failure::failed(
-                "the recovery is ordered, but not all partitions have a leader yet: see kelda cluster health --wait",
+                "the recovery is ordered, but not all partitions have a leader yet: see kelda cluster health --wait, and for a tiered one the log of its node",
             ));
         }
         write_stderr(&format!(
@@ -95,7 +95,7 @@ impl RecoverPartitions {
         ));
         if lost.iter().any(|it| it.kept_end_offset.is_some()) {
             write_stderr(
-                "readers and consumer groups stop at the lost offsets: pass them with kelda consume --skip-damaged, and kelda group alter GROUP --skip-damaged",
+                "readers and consumer groups stop at the lost offsets: pass them with kelda consume --skip-damaged, and kelda group alter GROUP --skip-damaged; a table serves its keys again after kelda topic compact TOPIC --accept-loss",
             );
         }
         Ok(())

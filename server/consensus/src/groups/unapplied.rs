@@ -119,7 +119,10 @@ fn is_dropped(command: &Command, end: i64, released: u64) -> bool {
     }
 }
 
-async fn read(store: &RaftGroupStore, from: LogIndex) -> Result<Vec<RaftEntry>, OpenError> {
+pub(super) async fn read(
+    store: &RaftGroupStore,
+    from: LogIndex,
+) -> Result<Vec<RaftEntry>, OpenError> {
     let entries = match store.read(from, LogIndex(u64::MAX), BYTES_MAX).await {
         Err(error) if error.is_corrupt() => Vec::new(),
         entries => entries?,
@@ -172,7 +175,10 @@ mod tests {
     use kelda_types::{Offset, RaftGroupId};
 
     use super::*;
-    use crate::{Groups, PartitionGroup, SnapshotMeta, groups::recovery::Content, peers::Peers};
+    use crate::{
+        DueRecovery, Groups, PartitionGroup, SnapshotMeta, Uploaded, groups::recovery::Content,
+        peers::Peers,
+    };
 
     fn seven_records() -> Command {
         let append = partition_command::Append {
@@ -222,29 +228,41 @@ mod tests {
         assert!(is_dropped(&page, 7, 7));
     }
 
-    /// Recovers a log of unapplied commands, with so many crashes after the truncation.
-    async fn recover(commands: [Command; 2], crashes: usize) -> PartitionGroup {
+    async fn with_unapplied(
+        has_first_entry: bool,
+        commands: impl IntoIterator<Item = Command>,
+    ) -> (Groups, RaftGroupStore) {
         let storage = Storage::open(Config::in_memory(), Hooks::default()).unwrap();
         let groups = Groups::new(storage.clone(), Peers::alone());
-        let (id, me, index) = (RaftGroupId(1), groups.node(), LogIndex(0));
-        let store = storage.group(id);
+        let store = storage.group(RaftGroupId(1));
         store.load().await.unwrap();
-        let entry = |(index, command)| {
+        let entry = |(index, payload)| {
             encode::encode_entry(&RaftEntry {
                 log_id: encode::log_id(EntryId {
                     term: 1,
-                    leader: me,
+                    leader: groups.node(),
                     index: LogIndex(index),
                 })
                 .unwrap(),
-                payload: EntryPayload::Normal(command),
+                payload,
             })
         };
-        let entries = (0..).zip(commands).map(entry);
+        let first = has_first_entry.then(|| EntryPayload::Membership(groups.alone()));
+        let payloads = first
+            .into_iter()
+            .chain(commands.into_iter().map(EntryPayload::Normal));
+        let entries = (0..).zip(payloads).map(entry);
         store
             .append(entries.collect(), Box::new(drop))
             .await
             .unwrap();
+        (groups, store)
+    }
+
+    /// Recovers a log of unapplied commands, with so many crashes after the truncation.
+    async fn recover(commands: [Command; 2], crashes: usize) -> PartitionGroup {
+        let (groups, store) = with_unapplied(false, commands).await;
+        let (id, index) = (store.id(), LogIndex(0));
         for _ in 0..crashes {
             let state = store.load().await.unwrap();
             take(&store, &state, index, index).await.unwrap();
@@ -252,17 +270,20 @@ mod tests {
         open_recovered(&groups, id, Content::Records).await
     }
 
-    async fn open_recovered(groups: &Groups, id: RaftGroupId, content: Content) -> PartitionGroup {
-        let me = groups.node();
-        let placed = Partition {
+    fn placed(groups: &Groups, id: RaftGroupId) -> Partition {
+        Partition {
             group: id,
-            replicas: vec![me],
-            founders: vec![me],
+            replicas: vec![groups.node()],
+            founders: vec![groups.node()],
             recovery: PartitionRecovery {
                 count: 1,
                 ..Default::default()
             },
-        };
+        }
+    }
+
+    async fn open_recovered(groups: &Groups, id: RaftGroupId, content: Content) -> PartitionGroup {
+        let (me, placed) = (groups.node(), placed(groups, id));
         for _ in 0..2 {
             groups
                 .carry_out_recovery(&placed, content, 0)
@@ -270,6 +291,38 @@ mod tests {
                 .unwrap();
         }
         groups.open_partition(id, &[me]).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn unapplied_records_that_the_store_covers_are_not_stored_again() {
+        // The log has 21 records. An object with another time is of another history.
+        for (end_offset, append_time_ms, is_trimmed, moved) in [
+            (30, 1, false, 0),
+            (30, 1, true, 0),
+            (21, 0, false, 0),
+            (14, 0, false, 7),
+            (14, 1, false, 21),
+        ] {
+            let (groups, store) = with_unapplied(true, [(); 3].map(|()| seven_records())).await;
+            let object = TierObject {
+                end_offset,
+                append_time_ms,
+                ..TierObject::default()
+            };
+            let uploaded = Uploaded {
+                log_start: if is_trimmed { end_offset } else { 0 },
+                objects: Vec::from_iter((!is_trimmed).then_some(object)),
+                covered_end: end_offset,
+            };
+            let due = DueRecovery {
+                placed: placed(&groups, store.id()),
+                survivor: Some((partition::Partition::new(), 0)),
+            };
+            groups.recover_from_tier(due, uploaded).await.unwrap();
+            let partition = open_recovered(&groups, store.id(), Content::TieredRecords).await;
+            let end = end_offset + u64::from(GAP_RECORDS) + moved;
+            assert_eq!(partition.view().end.0, end, "{object:?}");
+        }
     }
 
     #[tokio::test]

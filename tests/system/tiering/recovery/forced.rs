@@ -69,6 +69,8 @@ async fn recovers_all_uploaded_records(bucket: &Bucket, cluster: &mut Cluster, a
     let leader = cluster.leader(TOPIC, at, None).await;
     cluster[leader].kill();
     cluster[leader].start();
+    // The old connection may have gone with the node.
+    let channel = &support::cluster::channel(address);
     assert_reads(channel, 0, LOG_START..END).await;
     assert!(before.iter().all(|it| it.exists()));
     trim(channel, 0, END).await;
@@ -107,4 +109,66 @@ async fn a_survivor_that_lags_gets_the_records_and_the_trim_that_only_the_store_
     cluster[holders[0]].start();
     assert!(lost(&cluster, other).await.survivor_id.is_some());
     recovers_all_uploaded_records(&bucket, &mut cluster, other).await;
+}
+
+#[tokio::test]
+async fn a_missing_first_object_is_no_trim() {
+    let bucket = Bucket::new();
+    let (mut cluster, holders) = start(&bucket, 3, 1).await;
+    let other = (holders[0] + 1) % 3;
+    let channel = &channel(cluster[other].address());
+    produce(channel, 0, 0..END).await;
+    cold(channel, 0, END).await;
+    cluster[holders[0]].kill();
+    let first = bucket.segments().into_iter().min().unwrap();
+    fs::remove_file(first).unwrap();
+    lost(&cluster, other).await;
+    let line = ["cluster", "recover-partitions", "--yes", "--timeout=30s"];
+    let output = kelda(cluster[other].address(), &line).await;
+    assert!(output.status.success(), "{output:?}");
+    let gap = retried("a fetch ends", || fetch(channel, 0, 0)).await;
+    let gap = damaged_range(&gap.unwrap_err());
+    assert_eq!(gap.start, 0);
+    assert_reads(channel, 0, gap.end..END).await;
+}
+
+#[tokio::test]
+async fn a_survivor_keeps_the_records_that_the_store_lacks() {
+    let bucket = Bucket::new();
+    let (mut cluster, holders) = start(&bucket, 5, 3).await;
+    let other = (0..5).find(|it| !holders.contains(it)).unwrap();
+    let channel = &channel(cluster[other].address());
+    let keeps = TopicConfig {
+        local_retention_ms: Some(-1),
+        ..tiered()
+    };
+    alter(channel, keeps).await.unwrap();
+    produce(channel, 0, 0..160).await;
+    uploaded(channel, 0, 128).await;
+    operator::at_rest(&cluster, other).await;
+    cluster[holders[0]].terminate().await;
+    produce(channel, 0, 160..END).await;
+    retried("all become cold", || alter(channel, tiered()))
+        .await
+        .unwrap();
+    cold(channel, 0, END).await;
+    cluster[holders[1]].kill();
+    cluster[holders[2]].kill();
+    let first = bucket.segments().into_iter().min().unwrap();
+    let bytes = fs::read(&first).unwrap();
+    fs::remove_file(&first).unwrap();
+    cluster[holders[0]].start();
+    lost(&cluster, other).await;
+    let line = ["cluster", "recover-partitions", "--yes", "--timeout=3s"];
+    let output = kelda(cluster[other].address(), &line).await;
+    assert!(!output.status.success(), "{output:?}");
+    let says = async || {
+        cluster[holders[0]]
+            .log()
+            .contains("records from offset 0 on")
+            .then_some(())
+    };
+    eventually("the survivor names the object", says).await;
+    fs::write(first, bytes).unwrap();
+    assert_reads(channel, 0, 0..END).await;
 }

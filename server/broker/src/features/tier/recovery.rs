@@ -8,11 +8,13 @@ use std::{
     time::Duration,
 };
 
-use kelda_consensus::{Groups, OpenError};
+use kelda_consensus::{Groups, OpenError, Uploaded};
 use kelda_machine::{
     catalog::Topic,
-    partition::{Partition, tier::page_of},
-    recovery::heir,
+    partition::{
+        Partition,
+        tier::{is_page, page_of},
+    },
 };
 use kelda_tier::{
     Store, StoreError, chain,
@@ -30,9 +32,7 @@ const OPEN_WAIT: Duration = Duration::from_millis(300);
 /// Each search has a segment in memory.
 const SEARCHES_AT_ONCE: usize = 4;
 
-/// The new state if the objects reach further, and the log start.
-type Finding = (Option<Partition>, u64);
-type Search = AbortOnDropHandle<Result<Finding, StoreError>>;
+type Search = AbortOnDropHandle<Result<Uploaded, StoreError>>;
 
 pub(super) struct Searches {
     /// Those that have outlasted an attempt to open their partition, by its Raft group and count of recoveries.
@@ -86,11 +86,9 @@ impl Tier {
             AbortOnDropHandle::new(config.runtime.spawn(searching))
         });
         let detail = match timeout(OPEN_WAIT, &mut search).await {
-            Ok(Ok(Ok((heir, log_start)))) => {
-                return raft_groups.recover_from_tier(due, heir, log_start).await;
-            }
+            Ok(Ok(Ok(uploaded))) => return raft_groups.recover_from_tier(due, uploaded).await,
             Ok(Ok(Err(error))) => format!(
-                "its forced recovery cannot read the store: {error}; repair that, or start this node without --tier to give the objects up"
+                "its forced recovery cannot use the store: {error}; repair that, or start this node without --tier to give the objects up"
             ),
             Ok(Err(error)) => error.to_string(),
             Err(_) => {
@@ -101,7 +99,7 @@ impl Tier {
         Err(OpenError::Raft { group: id, detail })
     }
 
-    /// The offset up to which a forced recovery would have all records, by the names of the objects. `None`: they add nothing.
+    /// Where the records of a forced recovery would end, by the names of the objects. `None`: they add nothing.
     pub(crate) async fn recoverable_end(
         &self,
         (topic, number): (&Topic, PartitionNumber),
@@ -110,14 +108,14 @@ impl Tier {
         let site = self.site(topic, number)?;
         let listing = self.with_store(|_| async move {
             let (contents, start) = site.list(survivor_end.is_some()).await?;
-            let segments = match survivor_end {
-                Some(_) => site.own(contents).segments().collect(),
-                None => Vec::from_iter(contents.segments()),
+            let contents = if survivor_end.is_some() {
+                site.own(contents)
+            } else {
+                contents
             };
-            let first = segments.first().map(|it| it.start_offset);
-            let from = survivor_end.max(start).or(first).unwrap_or(0);
-            let end = reach(from, segments);
-            Ok((end > survivor_end.unwrap_or(from)).then_some(end))
+            let segments = chain::choose(contents.segments().collect(), |_| false);
+            let end = segments.iter().map(|it| it.end_offset).max();
+            Ok(end.filter(|it| Some(*it) > survivor_end.max(start)))
         });
         listing.await.ok()?
     }
@@ -139,27 +137,32 @@ impl Tier {
 impl Site {
     async fn search(
         self,
-        survivor: Option<Box<Partition>>,
+        survivor: Option<Box<(Partition, u64)>>,
         turns: Arc<Semaphore>,
-    ) -> Result<Finding, StoreError> {
+    ) -> Result<Uploaded, StoreError> {
         let _turn = turns.acquire().await;
-        let (mut contents, noted) = self.list(survivor.is_some()).await?;
-        let first = contents.segments().next().map(|it| it.start_offset);
-        let start = noted.or(first.filter(|_| survivor.is_none())).unwrap_or(0);
-        let (has_survivor, earlier) = (survivor.is_some(), survivor.unwrap_or_default());
-        let (log_start, end) = (start.max(earlier.log_start().0), earlier.next_offset().0);
-        // The survivor gives up its own copy of the records, so the store must have each of them.
-        let covers = |reached: u64| !has_survivor || reached > end;
-        let local_start = earlier.tier().local_start.0.max(log_start);
-        if !covers(reach(local_start, contents.segments().collect())) {
-            return Ok((None, log_start));
-        }
-        if has_survivor {
-            contents = self.own(contents);
+        let has_survivor = survivor.is_some();
+        let (listed, noted) = self.list(has_survivor).await?;
+        let (earlier, kept_from) = *survivor.unwrap_or_default();
+        // Missing objects prove no trim.
+        let log_start = noted.unwrap_or(0).max(earlier.log_start().0);
+        let (end, uploaded_end) = (earlier.next_offset().0, earlier.tier().uploaded_end.0);
+        let mut uploaded = Uploaded {
+            log_start,
+            objects: Vec::new(),
+            covered_end: log_start,
+        };
+        let contents = if has_survivor {
+            self.own(listed.clone())
+        } else {
+            listed.clone()
+        };
+        if contents.segments().all(|it| it.end_offset <= end) {
+            return Ok(uploaded);
         }
         let known = Known {
             objects: earlier.tier_objects(),
-            uploaded_end: earlier.tier().uploaded_end.0,
+            uploaded_end,
             log_start,
         };
         let found = contents.extend(&*self.store, known, page_of).await?;
@@ -167,15 +170,32 @@ impl Site {
             let object = name.strip_prefix(&self.folder);
             tracing::error!(object, "a forced recovery leaves a damaged object out");
         }
-        let ranges = found.objects.iter();
-        let ranges = ranges.map(|it| it.start_offset..it.end_offset);
-        let reached = chain::reach(known.uploaded_end.max(log_start), ranges);
-        if found.objects.is_empty() || !covers(reached) {
-            return Ok((None, log_start));
+        if found.objects.iter().all(|it| it.end_offset <= end) {
+            return Ok(uploaded);
         }
-        let made = heir(earlier.snapshot(), log_start, found.objects);
-        let made = made.map_err(|error| StoreError::Failed(error.to_string()))?;
-        Ok((Some(made), log_start))
+        let from = kept_from.max(log_start);
+        let ranges = found
+            .objects
+            .iter()
+            .map(|it| it.start_offset..it.end_offset);
+        uploaded.covered_end = chain::reach(from.max(uploaded_end), ranges);
+        // The survivor gives up its own copy of the records, so the store must have each of them.
+        let described = earlier
+            .tier_objects()
+            .iter()
+            .filter(|it| it.end_offset > from);
+        let lacking = described.filter(|it| {
+            listed.objects.get(&Name::from(*it)) != Some(&it.bytes)
+                || is_page(it) && reach(from.max(it.start_offset), &listed) < it.end_offset
+        });
+        let lacking = lacking.map(|it| it.start_offset.max(from)).next();
+        if let Some(offset) = lacking.or(Some(uploaded.covered_end).filter(|it| *it < end)) {
+            return Err(StoreError::Failed(format!(
+                "it has later records than this replica, but lacks an object with the replica's records from offset {offset} on"
+            )));
+        }
+        uploaded.objects = found.objects;
+        Ok(uploaded)
     }
 
     /// The objects that may be of this cluster, and the noted log start.
@@ -227,7 +247,7 @@ impl Site {
     }
 }
 
-fn reach(from: u64, segments: Vec<Name>) -> u64 {
-    let chosen = chain::choose(segments, |_| false).into_iter();
+fn reach(from: u64, contents: &Contents) -> u64 {
+    let chosen = chain::choose(contents.segments().collect(), |_| false).into_iter();
     chain::reach(from, chosen.map(|it| it.start_offset..it.end_offset))
 }

@@ -90,9 +90,10 @@ impl Placement {
 
     /// Counts the records as kept that only the store has.
     async fn add_uploaded(&self, catalog: &Catalog, lost: &mut v1::LostPartition) {
-        // An older node would recover the partition without them.
-        let topic = catalog.topic(&lost.topic);
-        let Some(topic) = topic.filter(|_| catalog.protocol() >= FOURTH) else {
+        // An older node, or one without the store, would recover the partition without them.
+        let lacks_store = |it| nodes_without_store(catalog).contains(&NodeId(it));
+        let adopts = catalog.protocol() >= FOURTH && !lost.survivor_id.is_some_and(lacks_store);
+        let Some(topic) = catalog.topic(&lost.topic).filter(|_| adopts) else {
             return;
         };
         let place = (topic, PartitionNumber(lost.partition));
@@ -206,10 +207,22 @@ impl Survey {
             .iter()
             .filter(|node| replicas.get(node).is_none_or(|it| !it.damaged));
         let mut sound: Vec<NodeId> = sound.copied().collect();
-        // Only a node with the store finds the objects of a tiered partition.
+        // Only an upgraded node with the store finds the objects of a tiered partition.
         let lacking = nodes_without_store(&self.catalog);
-        if sound.iter().any(|it| !lacking.contains(it)) {
-            sound.retain(|it| !lacking.contains(it));
+        let is_tiered = self
+            .catalog
+            .partition_of_group(id)
+            .and_then(|it| self.catalog.topic(it.0))
+            .is_some_and(Topic::was_tiered);
+        let adopts = |node: &NodeId| {
+            !lacking.contains(node)
+                && self
+                    .catalog
+                    .node(*node)
+                    .is_some_and(|it| it.protocol >= FOURTH)
+        };
+        if is_tiered && sound.iter().any(adopts) {
+            sound.retain(adopts);
         }
         sound.get(id.among(sound.len().max(1))).copied()
     }
