@@ -106,6 +106,8 @@ impl Target {
         state.cluster_id.clone_from(&self.marker.cluster_id);
         move_to_one_node(&mut state, &self.marker.node_name);
         inherit_tier(&mut state, now_ms);
+        // A node takes a catalog of version 0 for empty, and would open none of its topics.
+        state.version = state.version.max(1);
         let topics = state.topics.iter();
         let mut rows: Vec<_> = topics
             .map(|it| (it.name.clone().into(), Some(encode(it))))

@@ -87,6 +87,47 @@ impl Contents {
         Some(key.1)
     }
 
+    /// Leaves one history of those that overlap, and returns the number of the other segments that overlap it.
+    ///
+    /// A copy of the cluster, such as a rehearsal, uploads in a later generation than its original. Only an owner of the store
+    /// notes its log start, and so proves that it has replaced the earlier clusters. Otherwise the longer history counts.
+    /// `own_count` is the `inherited_count` of a cluster whose history is chosen already.
+    pub fn keep_one_history(&mut self, own_count: u32) -> usize {
+        let mut rivals = 0;
+        while let Some(count) = self.segments().map(|it| it.inherited_count()).max()
+            && count > self.newest(Kind::Start).unwrap_or(0).max(own_count)
+        {
+            let (newest, older): (Vec<_>, Vec<_>) = self
+                .segments()
+                .partition(|it| it.inherited_count() == count);
+            let end = |all: &[Name]| all.iter().map(|it| it.end_offset).max();
+            if end(&older) <= end(&newest) {
+                let start = newest.iter().map(|it| it.start_offset).min();
+                return rivals
+                    + older
+                        .iter()
+                        .filter(|it| Some(it.start_offset) >= start)
+                        .count();
+            }
+            rivals += newest.len();
+            self.objects.retain(|it, _| it.inherited_count() < count);
+        }
+        rivals
+    }
+
+    /// The name of the newest note of a kind, if it is damaged.
+    pub async fn damaged_note(
+        &self,
+        store: &dyn Store,
+        kind: Kind,
+    ) -> Result<Option<String>, StoreError> {
+        let is_damaged = self.note::<()>(store, kind).await?.is_none();
+        Ok(self
+            .newest(kind)
+            .filter(|_| is_damaged)
+            .map(|it| kind.name(&self.folder, it)))
+    }
+
     /// The newest note of a kind, unless it is damaged.
     pub async fn note<M: Message + Default>(
         &self,

@@ -3,11 +3,12 @@
 //! The objects replace the log if they have all of its records. If they lack some, the log stays, and gets the later records
 //! as a copy: no object can follow records that only a log has.
 
-use kelda_machine::partition::tier::page_of;
+use kelda_machine::partition::{Partition, tier::page_of};
 use kelda_storage::salvage::Log;
 use kelda_tier::{
     contents::{Contents, Known},
     names::Name,
+    notes::Kind,
 };
 
 use super::inventory::Inventory;
@@ -27,8 +28,10 @@ pub(super) struct Adoption {
     pub(super) replaces_log: bool,
     /// Whether the objects have other records at committed offsets. Then none is adopted.
     pub(super) has_diverged: bool,
-    /// Number of the segments that have offsets which the chain lacks.
+    /// Number of the segments that have offsets which the chain lacks, or that are of another history.
     pub(super) omitted_objects: u64,
+    /// The state at the end of the old log.
+    pub(super) machine: Option<Partition>,
 }
 
 /// How the objects compare with the records of a log.
@@ -50,21 +53,23 @@ impl Adoption {
         log: Option<Log<'_>>,
         committed_end: u64,
     ) -> Result<Self, Error> {
-        let (mut listing, mut log_start, mut end) = (Listing::default(), 0, 0);
+        let (mut listing, mut log_start, mut end, mut machine) = (Listing::default(), 0, 0, None);
+        let (mut contents, mut since) = (contents.clone(), 0);
         if let Some(log) = &log {
             let walk = Walk::to_end(log)?;
             (listing, log_start, end) = (Listing::find(log, &walk)?, walk.log_start, walk.end);
+            (machine, since) = (walk.machine, inventory.inherited_count);
+            // The directory's cluster has given up the older objects that it does not describe.
+            contents
+                .objects
+                .retain(|it, _| it.inherited_count() >= since);
         }
-        let since = log.as_ref().map_or(0, |_| inventory.inherited_count);
-        let noted = match inventory.has_conflict {
-            true => None,
-            false => folder
-                .tier
-                .run(async |it| contents.log_start(it, since).await)?,
-        };
-        log_start = log_start.max(noted.unwrap_or(0));
-        // Then only the deleted objects show a trim.
-        if !notes_trims && contents.segments().any(|it| it.end_offset > end) {
+        let rivals = contents.keep_one_history(since);
+        if !inventory.has_conflict {
+            log_start = log_start.max(noted_start(&contents, folder, since)?);
+        }
+        // Then only the deleted objects show a trim. They may be missing instead, so they overrule no log.
+        if !notes_trims && log.is_none() {
             log_start = log_start.max(contents.segments().next().map_or(0, |it| it.start_offset));
         }
         let known = Known {
@@ -91,7 +96,8 @@ impl Adoption {
         };
         let mut adoption = Self {
             is_ahead: log_start > end,
-            omitted_objects: contents.segments().filter(is_lacking).count() as u64,
+            omitted_objects: (rivals + contents.segments().filter(is_lacking).count()) as u64,
+            machine,
             ..Self::default()
         };
         adoption.newer.log_start = log_start;
@@ -117,6 +123,15 @@ impl Adoption {
         adoption.newer.listing = Some(listing);
         Ok(adoption)
     }
+}
+
+fn noted_start(contents: &Contents, folder: &Folder<'_>, since: u32) -> Result<u64, Error> {
+    let tier = folder.tier;
+    let start = tier.run(async |it| contents.log_start(it, since).await)?;
+    if start.is_none() {
+        tier.note_damaged(tier.run(async |it| contents.damaged_note(it, Kind::Start).await)?);
+    }
+    Ok(start.unwrap_or(0))
 }
 
 fn compare(

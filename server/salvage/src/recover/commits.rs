@@ -213,6 +213,23 @@ impl Shares<'_> {
         batches
     }
 
+    /// For a log that is lost, or after which the old cluster has gone on. Nothing shows whether that has published the open shares.
+    pub(super) fn leave(&mut self, machine: Option<&Partition>) {
+        let last_number = machine.map_or(0, |it| it.stage_counts().last_number);
+        self.commits
+            .tear_unseen(&self.expected, last_number, &self.name);
+        let rows = machine.map(|it| it.snapshot().stages).unwrap_or_default();
+        let done = BTreeMap::from_iter(receipts(&rows));
+        for stage in machine.into_iter().flat_map(Partition::stages) {
+            let id = stage.transaction;
+            if !done.contains_key(&id)
+                && self.commits.is_committed(&self.expected, id, stage.number)
+            {
+                self.commits.tear(id, &self.name);
+            }
+        }
+    }
+
     /// Notes where a batch of [`Shares::due`] is now; `None` if its bytes are lost.
     pub(super) fn note(&mut self, id: TransactionId, offset: Option<u64>) {
         let Some(offset) = offset.map(u64::cast_signed) else {

@@ -102,6 +102,11 @@ impl Inventory {
         tier.run(async |store| list_all(store, root, visit).await)?;
         for folder in self.topics.values_mut() {
             let note = tier.run(async |store| folder.own.note(store, Kind::Topic).await)?;
+            if note.is_none() {
+                tier.note_damaged(
+                    tier.run(async |it| folder.own.damaged_note(it, Kind::Topic).await)?,
+                );
+            }
             folder.description = note.filter(|it: &CatalogState| it.topics.len() == 1);
             if let Some(newer) = folder
                 .description

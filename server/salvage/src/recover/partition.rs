@@ -72,9 +72,7 @@ pub(super) fn recover(
     output.note(&adoption);
     let mut ranked = replicas.ranked.into_iter();
     let Some(best) = ranked.next().filter(|_| !adoption.replaces_log) else {
-        if output.plan.origin.directory.is_none() {
-            inputs.shares.due(None, &output.plan);
-        }
+        inputs.shares.leave(adoption.machine.as_ref());
         let listing = adoption.newer.listing.unwrap_or_default();
         let uploaded = inputs.folder.map(|it| Uploaded::whole(it, listing));
         output.begin(adoption.newer.log_start, placed, target);
@@ -100,9 +98,9 @@ pub(super) fn recover(
             Piece::Hole(hole) => output.fill(hole, &mut spares)?,
         }
     }
-    // Otherwise the old cluster has gone on, and has published the stages itself.
-    if !adoption.is_ahead {
-        output.publish(&mut records, inputs.shares)?;
+    match adoption.is_ahead {
+        true => inputs.shares.leave(adoption.machine.as_ref()),
+        false => output.publish(&mut records, inputs.shares)?,
     }
     output.finish_copy()?;
     // If no hole is left, the others were repeats that the node has refused.

@@ -173,6 +173,8 @@ impl Plan {
                 .any(|it| !it.lost.is_empty() || !it.rewinds.is_empty())
             || !self.transactions.incomplete_partitions.is_empty()
             || !self.torn_transactions.is_empty()
+            || self.has_tier_conflict
+            || logs.iter().any(|it| it.omitted_objects > 0)
             || !self.unnamed_topics.is_empty();
         // Nothing shows that several directories are of one moment.
         let is_one_moment =

@@ -116,7 +116,7 @@ impl Tier {
         Ok(roots)
     }
 
-    pub(crate) fn note_damaged(&self, names: Vec<String>) {
+    pub(crate) fn note_damaged(&self, names: impl IntoIterator<Item = String>) {
         let problems = names.into_iter().map(|it| (it, "is damaged".to_owned()));
         self.damaged.borrow_mut().extend(problems);
     }

@@ -176,9 +176,11 @@ async fn objects_without_notes_get_a_topic_with_unlimited_retention() {
     for note in ["1/topic-0", "1/0/start-0"] {
         fs::remove_file(stopped.object(note)).unwrap();
     }
+    // The objects may be missing instead, and then the directory has the last copy.
     let report = stopped.report("cluster recover snapshot --tier TIER --dry-run", 0);
-    assert_eq!(report["partitions"][0]["log_start_offset"], 192);
-    assert_eq!(report["partitions"][0]["ranges"], json!([]));
+    assert_eq!(report["partitions"][0]["log_start_offset"], 0);
+    let lost = json!([{"start_offset": SNAPSHOT_END, "end_offset": 192, "cause": "lost"}]);
+    assert_eq!(report["partitions"][0]["ranges"], lost);
 
     let said = stopped.run("cluster recover --tier TIER --to new --yes", 6);
     let said = String::from_utf8(said.stdout).unwrap();
@@ -245,6 +247,46 @@ async fn the_records_of_a_directory_stay_if_the_bucket_lacks_them_or_has_others(
     let node = stopped.start("new").await;
     assert_reads(&node.channel, 0, 0..SNAPSHOT_END).await;
     assert_reads(&node.channel, 0, 192..END).await;
+}
+
+#[tokio::test]
+async fn a_rehearsal_on_the_same_bucket_displaces_neither_the_records_nor_the_topics_of_its_original()
+ {
+    let (stopped, node) = Stopped::after_snapshot().await;
+    node.node.shutdown().await;
+    stopped.report(
+        "cluster recover snapshot --tier TIER --skip-tier --to rehearsal --yes",
+        0,
+    );
+    let rehearsal = stopped.start("rehearsal").await;
+    let other = || append(&rehearsal.channel, batch(0, [value(0)]));
+    retried("a record is stored", other).await.unwrap();
+    alter(&rehearsal.channel, tiered()).await.unwrap();
+    cold(&rehearsal.channel, 0, SNAPSHOT_END + 1).await;
+    rehearsal.node.shutdown().await;
+
+    let report = stopped.report("cluster recover --tier TIER --to new --yes", 6);
+    assert_ne!(report["partitions"][0]["omitted_objects"], 0);
+    let node = stopped.start("new").await;
+    assert_reads(&node.channel, 0, 0..END).await;
+}
+
+#[tokio::test]
+async fn a_damaged_last_segment_and_a_damaged_note_are_named() {
+    let (stopped, node) = Stopped::after_snapshot().await;
+    stopped.trim(&node, LOG_START).await;
+    node.node.shutdown().await;
+    let last = stopped.bucket.segments().into_iter().max().unwrap();
+    for object in [last, stopped.object("1/0/start-0")] {
+        fs::write(object, "damaged").unwrap();
+    }
+    let report = stopped.report("cluster recover snapshot --tier TIER --to new --yes", 6);
+    assert_eq!(report["partitions"][0]["omitted_objects"], 1);
+    let damaged = report["damaged_objects"].to_string();
+    assert!(
+        damaged.contains("start-0") && damaged.contains(".segment"),
+        "{damaged}"
+    );
 }
 
 #[tokio::test]

@@ -15,7 +15,8 @@ use support::{TestNode, cluster::Build, wait::eventually};
 use tempfile::TempDir;
 
 use crate::tiering::fixtures::{
-    Bucket, alter, assert_reads, cold, create, describe, produce, retried, tiered, trim, uploaded,
+    Bucket, alter, assert_reads, cold, create, describe, produce, purged, retried, tiered, trim,
+    uploaded,
 };
 use crate::tiering::objects::gone;
 
@@ -38,12 +39,7 @@ impl Stopped {
         let channel = &node.channel;
         create(channel, 1, tiered()).await;
         produce(channel, 0, 0..LOCAL_START).await;
-        cold(channel, 0, LOCAL_START).await;
-        eventually("the log is purged", || async {
-            let tier = describe(channel, 0).await.tier?;
-            (tier.local_bytes == 0).then_some(())
-        })
-        .await;
+        purged(channel, LOCAL_START).await;
         let keeps = TopicConfig {
             local_retention_ms: Some(-1),
             ..Default::default()

@@ -145,24 +145,26 @@ impl Tier {
         if !is_ready || !matches!(state, TierState::Ok | TierState::Copy) {
             return None;
         }
-        let (is_owner, count) = (self.may_delete(), known.inherited_count);
+        // A rehearsal must not change what the recovery of its original finds.
+        if !self.may_delete() {
+            return None;
+        }
+        let count = known.inherited_count;
         let folder = |topic| names::topic(&known.root, topic);
         let mut wanted = HashMap::new();
         if self.catalog.group().may_lead() {
-            // A rehearsal must not change what the recovery of its original finds.
-            let is_new = |it: &Topic| it.tier_id == it.id.0 && catalog.cluster_id() != known.root;
             for topic in catalog.topics_from(TopicRange::default()) {
-                if topic.was_tiered() && (is_owner || is_new(topic)) {
+                if topic.was_tiered() {
                     let note = Note::Topic(Arc::clone(catalog.shared_topic(&topic.name)?));
                     wanted.insert(Kind::Topic.name(&folder(topic.tier_id), count), note);
                 }
             }
-            for topic in known.deleted_topics.iter().filter(|_| is_owner) {
+            for topic in &known.deleted_topics {
                 wanted.insert(Kind::Deleted.name(&folder(*topic), count), Note::Deleted);
             }
         }
         let topics = directory.topics().filter(|it| it.topic.was_tiered());
-        for log in topics.filter(|_| is_owner).flat_map(|it| logs(it)) {
+        for log in topics.flat_map(|it| logs(it)) {
             let start = log.raft_group.view().trimmed_before;
             // A later owner also overrules the notes of an earlier one.
             if (start.0 > 0 || count > 0)
