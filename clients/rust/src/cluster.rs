@@ -143,10 +143,10 @@ impl Cluster {
         called.await.result.map(drop)
     }
 
-    /// Makes the store of the node that answers this cluster's alone. It has worked if the state in the answer is OK.
-    pub async fn adopt_tier(&self) -> Result<AdoptTierResponse, Error> {
+    /// Makes the store of the node that answers this cluster's alone. It has worked if the state in the answer is OK, without a problem.
+    pub async fn adopt_tier(&self, request: AdoptTierRequest) -> Result<AdoptTierResponse, Error> {
         let called = self.client.call(|channel| {
-            let request = self.client.request(AdoptTierRequest {});
+            let request = self.client.request(request);
             async move { cluster_service(channel).adopt_tier(request).await }
         });
         called.await.result

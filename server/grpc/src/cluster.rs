@@ -144,8 +144,11 @@ impl ClusterService for Cluster {
         respond(recovered.map(|()| RecoverPartitionResponse {}))
     }
 
-    async fn adopt_tier(&self, (proof, _request): Call<AdoptTier>) -> Reply<AdoptTier> {
-        let adopted = self.status.adopt_tier(&proof).await;
+    async fn adopt_tier(&self, (proof, request): Call<AdoptTier>) -> Reply<AdoptTier> {
+        let adopted = self
+            .status
+            .adopt_tier(&proof, request.get_ref().allow_different_paths)
+            .await;
         respond(adopted.map(|tier| AdoptTierResponse { tier }))
     }
 

@@ -13,8 +13,8 @@ use tonic::Code;
 
 use crate::tiering::{
     fixtures::{
-        Bucket, SEGMENT_BYTES, alter, assert_reads, cold, create, delete, fetch, kelda, produce,
-        retried, tiered, trim, uploaded,
+        Bucket, SEGMENT_BYTES, TOPIC, alter, assert_reads, cold, create, delete, fetch, kelda,
+        produce, purged, retried, tiered, trim, uploaded,
     },
     objects::{RECORDS, copy, fill, gone, name, plant_beside, probed},
 };
@@ -174,8 +174,8 @@ async fn an_object_that_a_moved_store_lacks_is_no_damage_before_the_adoption() {
     let channel = &channel(cluster[0].address());
     create(channel, 1, tiered()).await;
     produce(channel, 0, 0..RECORDS).await;
-    cold(channel, 0, RECORDS).await;
-    cluster[0].kill();
+    purged(channel, RECORDS).await;
+    assert!(cluster[0].terminate().await.success());
     copy(former.path(), next.path());
     let segments = next.segments();
     let (lost, late) = (&segments[0], &segments[1]);
@@ -196,12 +196,37 @@ async fn an_object_that_a_moved_store_lacks_is_no_damage_before_the_adoption() {
     }
     says(&cluster, &["doctor"], "the store has moved").await;
     says(&cluster, &["topic", "verify"], "offsets 0 to").await;
+    says(
+        &cluster,
+        &["topic", "verify"],
+        "copy them from the former one",
+    )
+    .await;
     fs::write(late, content).unwrap();
     assert_reads(channel, 0, start..RECORDS).await;
 
     says(&cluster, &ADOPT, "adopted").await;
     let damaged = retried("the reader may skip", || fetch(channel, 0, 0)).await;
     assert_eq!(rot::damaged_range(&damaged.unwrap_err()), 0..start);
+}
+
+#[tokio::test]
+async fn a_move_does_not_end_while_a_node_uses_the_former_store() {
+    let (former, next) = (Bucket::new(), Bucket::new());
+    let mut cluster = former.cluster(3).await;
+    let channel = &channel(cluster[0].address());
+    cluster.create_topic(TOPIC, 1, 3).await;
+    eventually("it is tiered", async || alter(channel, tiered()).await.ok()).await;
+    produce(channel, 0, 0..16).await;
+    cold(channel, 0, 16).await;
+    copy(former.path(), next.path());
+    for at in 0..2 {
+        restart_on(&mut cluster, at, &next).await;
+    }
+    says(&cluster, &ADOPT, "the --tier of node3 differs").await;
+    says(&cluster, &["doctor"], "the store has moved").await;
+    let insisting = [&ADOPT[..], &["--allow-different-paths"]].concat();
+    says(&cluster, &insisting, "adopted").await;
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _};
 
 use clap::Args;
 use kelda_client::Client;
-use kelda_proto::v1::TierState;
+use kelda_proto::v1::{AdoptTierRequest, TierState};
 
 use crate::{
     commands::confirm::confirmed,
@@ -25,6 +25,9 @@ pub(crate) struct AdoptTier {
     /// Do not ask for confirmation; a script must give it
     #[arg(long, short)]
     yes: bool,
+    /// End a move although the nodes differ in their --tier, since they reach one store by different paths
+    #[arg(long)]
+    allow_different_paths: bool,
 }
 
 impl AdoptTier {
@@ -36,7 +39,10 @@ impl AdoptTier {
         if !self.yes && !confirmed(QUESTION)? {
             return Err(Failure::failed("nothing was changed"));
         }
-        match client.cluster().adopt_tier().await?.tier {
+        let request = AdoptTierRequest {
+            allow_different_paths: self.allow_different_paths,
+        };
+        match client.cluster().adopt_tier(request).await?.tier {
             Some(tier) if tier.state() == TierState::Ok && tier.problem.is_empty() => {
                 write_line(&format!("adopted {}", printable(&tier.location)))
             }

@@ -130,7 +130,7 @@ fn of_problem(state: TierState, detail: String) -> Finding {
         }
         TierState::Ok | TierState::Waiting | TierState::Unspecified => TIER.warning(
             detail,
-            "check again in a minute; if it lasts, see the node's log",
+            "if it lasts for a minute, see the node's log and docs/run/tiering.md",
         ),
     }
 }

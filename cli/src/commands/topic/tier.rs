@@ -89,15 +89,13 @@ pub(crate) fn damage(status: &TierStatus) -> Option<String> {
 }
 
 pub(crate) fn store_problem(status: &TierStatus) -> Option<String> {
-    if status.state() != TierState::Ok {
+    if status.state() != TierState::Ok || !status.problem.is_empty() {
         Some(status.problem.clone())
     } else if !status.upload_error.is_empty() {
         Some(format!(
             "records cannot leave the disk: {}",
             status.upload_error
         ))
-    } else if !status.problem.is_empty() {
-        Some(status.problem.clone())
     } else {
         let lag_ms = status.upload_lag_ms;
         (lag_ms > LAG_MS_MAX).then(|| format!("uploads are {} behind", in_seconds(lag_ms)))

@@ -19,7 +19,7 @@ const AT_ONCE: usize = 16;
 ///
 /// It compares names and sizes, and reads no records. A missing segment is uploaded again if its leader still has the records.
 ///
-/// JSON: segment_count, repaired_count, and missing [{topic, partition, start_offset, end_offset}].
+/// JSON: segment_count, repaired_count, missing [{topic, partition, start_offset, end_offset}], and is_moving.
 #[derive(Debug, Args)]
 pub(crate) struct Verify {
     /// Name of the topic; without it, all topics
@@ -33,6 +33,7 @@ struct Report {
     segment_count: i64,
     repaired_count: i64,
     missing: Vec<Missing>,
+    is_moving: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -61,10 +62,15 @@ impl Verify {
             all.segment_count += report.segment_count;
             all.repaired_count += report.repaired_count;
             all.missing.extend(report.missing);
+            all.is_moving |= report.is_moving;
         }
         self.output.output.print(&all, Report::text)?;
         if all.missing.is_empty() {
             return Ok(());
+        }
+        if all.is_moving {
+            let advice = "the store has moved, and lacks objects: copy them from the former one, and run this again";
+            return Err(Failure::new(Exit::Damaged, advice));
         }
         let partitions = all
             .missing
@@ -92,6 +98,7 @@ async fn verify(client: &Client, topic: &Topic, partition: i32) -> Result<Report
         let found = Box::pin(client.topics().verify_tier(request)).await?;
         report.segment_count += found.segment_count;
         report.repaired_count += found.repaired_count;
+        report.is_moving |= found.is_moving;
         for range in found.missing {
             match report.missing.last_mut() {
                 Some(last) if last.end_offset == range.start_offset => {

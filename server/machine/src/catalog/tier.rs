@@ -89,7 +89,7 @@ impl Catalog {
         let known = self.tier_node(id).copied().unwrap_or_default();
         let sees_marker = report.marker != 0 && report.marker == self.tier.marker;
         let store = if sees_marker { report.store } else { 0 };
-        let has_moved = self.tier.is_pinned && self.is_other_store(known.store, store);
+        let has_moved = self.tier.is_pinned && self.is_other_store(&known, store);
         let node = TierNode {
             id: id.0,
             origin: report.origin,
@@ -119,12 +119,14 @@ impl Catalog {
     }
 
     /// Nodes may reach one store by different paths. So only the first report of a node is compared with those of the others.
-    fn is_other_store(&self, former: u64, store: u64) -> bool {
+    fn is_other_store(&self, known: &TierNode, store: u64) -> bool {
         let stores = || self.tier.nodes.iter().map(|it| it.store);
-        match (former, store) {
+        match (known.store, store) {
             (_, 0) => false,
+            // It has used the store before nodes reported which one.
+            (0, _) if known.sees_marker => false,
             (0, _) => stores().any(|it| it != 0) && stores().all(|it| it != store),
-            _ => former != store,
+            (former, _) => former != store,
         }
     }
 

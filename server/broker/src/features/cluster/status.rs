@@ -248,10 +248,13 @@ impl NodeStatus {
     pub async fn adopt_tier(
         &self,
         _proof: &Proof<may::ManageCluster>,
+        allows_different_paths: bool,
     ) -> Result<Option<v1::TierStatus>, Error> {
         self.readiness.check()?;
         self.lookup.require_protocol(FOURTH).await?;
-        Ok(self.tier_status(Some(Box::pin(self.tier.adopt()).await)))
+        Ok(self.tier_status(Some(
+            Box::pin(self.tier.adopt(allows_different_paths)).await,
+        )))
     }
 
     /// It names the store, so only a caller that may describe the cluster gets it.

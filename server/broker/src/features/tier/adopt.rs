@@ -7,11 +7,11 @@ use super::{Tier, TierState, TierStatus, hand_over::others_with_store};
 
 impl Tier {
     /// Returns the result of a probe that begins afterwards, which also explains a refusal.
-    pub(crate) async fn adopt(&self) -> TierStatus {
+    pub(crate) async fn adopt(&self, allows_different_paths: bool) -> TierStatus {
         if self.config.is_none() {
             return self.status();
         }
-        if let Err(error) = self.take_over().await {
+        if let Err(error) = self.take_over(allows_different_paths).await {
             return TierStatus {
                 state: TierState::Failing,
                 problem: error.to_string(),
@@ -25,7 +25,7 @@ impl Tier {
         self.status()
     }
 
-    async fn take_over(&self) -> Result<(), StoreError> {
+    async fn take_over(&self, allows_different_paths: bool) -> Result<(), StoreError> {
         let known = self.catalog.view().tier().clone();
         let backups = self.with_store(|store| async move { store.find_backups().await });
         if known.marker == 0 || backups.await?.is_some() {
@@ -40,6 +40,8 @@ impl Tier {
             // A new one, so that a node with the former store cannot go on there.
             marker = crate::random().map_err(|error| StoreError::Failed(error.to_string()))?;
             self.put_marker(&known.root, marker).await?;
+        } else if !allows_different_paths {
+            self.check_all_have_moved()?;
         }
         let adopt = AdoptTier {
             former_marker: known.marker,
@@ -52,5 +54,26 @@ impl Tier {
         let conflict = names::conflict(&known.root);
         self.with_store(|store| async move { store.delete(&[conflict]).await })
             .await
+    }
+
+    /// A node that has stayed with the former store goes on uploading there, and the operator is about to delete that.
+    fn check_all_have_moved(&self) -> Result<(), StoreError> {
+        let (catalog, own) = (self.catalog.view(), self.probed.borrow().store);
+        let uses_other = |id| {
+            catalog
+                .tier_node(id)
+                .is_some_and(|it| it.sees_marker && it.store != own)
+        };
+        let others = catalog
+            .nodes()
+            .filter(|it| it.id != self.node && uses_other(it.id));
+        let names = Vec::from_iter(others.map(|it| it.name.as_str()));
+        if names.is_empty() || !self.may_be_moving() {
+            return Ok(());
+        }
+        Err(StoreError::Failed(format!(
+            "the --tier of {} differs from that of this node: finish the move, or add --allow-different-paths if both are one store",
+            names.join(", ")
+        )))
     }
 }

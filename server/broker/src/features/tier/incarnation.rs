@@ -55,14 +55,21 @@ impl Tier {
 
     /// Returns when another cluster in the same folder has had the time to notice this node.
     pub(super) async fn wait_for_objection(&self) -> Result<(), StoreError> {
-        if let Some((announced, config)) = self.check_incarnation().await?.zip(self.config()) {
-            sleep_until(announced + config.delete_delay).await;
-        }
+        self.check_incarnation().await?;
+        self.outlast_start().await;
         Ok(())
     }
 
-    /// Writes the conflict if the store has a foreign number, and otherwise its own. Returns when it first did the latter.
-    async fn check_incarnation(&self) -> Result<Option<Instant>, StoreError> {
+    /// As [`Tier::wait_for_objection`], but without a request.
+    pub(super) async fn outlast_start(&self) {
+        let announced = *self.announced.lock().await;
+        if let Some((announced, config)) = announced.zip(self.config()) {
+            sleep_until(announced + config.delete_delay).await;
+        }
+    }
+
+    /// Writes the conflict if the store has a foreign number, and otherwise its own.
+    async fn check_incarnation(&self) -> Result<(), StoreError> {
         let mut announced = self.announced.lock().await;
         let (catalog, no_catalog) = (self.catalog.view(), || {
             StoreError::Failed("the catalog does not answer: most nodes must run".to_owned())
@@ -72,7 +79,7 @@ impl Tier {
             .tier_node(self.node)
             .is_some_and(|it| !it.is_copy && it.origin == self.origin);
         if catalog.protocol() < FOURTH || !is_original || !self.may_write() {
-            return Ok(None);
+            return Ok(());
         }
         let marker = catalog.tier().marker;
         let name = names::incarnation(&catalog.tier().root, marker, self.node.0);
@@ -83,8 +90,7 @@ impl Tier {
             return Err(no_catalog());
         }
         if is_foreign() {
-            self.put_conflict().await?;
-            return Ok(None);
+            return self.put_conflict().await;
         }
         if announced.is_none() {
             let random = crate::random().map_err(|error| StoreError::Failed(error.to_string()))?;
@@ -102,7 +108,8 @@ impl Tier {
             self.with_store(|store| async move { store.put(&name, bytes).await })
                 .await?;
         }
-        Ok(Some(*announced.get_or_insert_with(Instant::now)))
+        announced.get_or_insert_with(Instant::now);
+        Ok(())
     }
 
     fn stamp(&self) -> Stamp {

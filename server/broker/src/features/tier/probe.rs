@@ -101,10 +101,12 @@ fn facts(catalog: &Catalog) -> (u64, [u32; 2], usize, [bool; 3]) {
 
 fn publish(tier: &Tier, request: u64, start: Instant, state: TierState, problem: String) {
     let before = tier.status();
-    if before.state != state {
+    if (before.state, before.problem.is_empty()) != (state, problem.is_empty()) {
         let location = before.location;
         match state {
-            TierState::Ok => tracing::info!(location, "the store of tiered topics works"),
+            TierState::Ok if problem.is_empty() => {
+                tracing::info!(location, "the store of tiered topics works");
+            }
             _ => tracing::warn!(
                 location,
                 problem,

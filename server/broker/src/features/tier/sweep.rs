@@ -194,6 +194,8 @@ impl Sweeper {
         let replica = Arc::downgrade(&log);
         drop(log);
         sleep(self.delay).await;
+        // A deletion would wait for that too, but only after the checks below.
+        self.tier.outlast_start().await;
         let _turn = self.turns.acquire().await.ok()?;
         let recovery = self.tier.catalog.view().placement_of_group(id)?.recovery;
         // A forced recovery may have gone back behind the copied state.

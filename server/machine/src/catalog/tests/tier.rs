@@ -239,6 +239,13 @@ fn a_store_moves_from_the_first_report_of_a_copy_until_an_adoption() {
 }
 
 #[test]
+fn different_paths_that_worked_before_the_upgrade_are_no_move() {
+    let mut catalog = pinned_in_fourth();
+    run(&mut catalog, [at_store(1, 7, 10, 0), at_store(2, 7, 11, 0)]);
+    assert!(!catalog.tier().is_moving);
+}
+
+#[test]
 fn only_the_first_report_of_a_later_start_changes_an_incarnation() {
     let (mut catalog, first, second) = (pinned_in_fourth(), (1 << 32) | 5, (2 << 32) | 1);
     for (reported, kept) in [

@@ -59,7 +59,7 @@ pub(in crate::tier) fn missed(log: &Log) -> Option<Range<i64>> {
 /// Compares the segments of one page, or all that no page has. It ends early after an upload.
 async fn compare(log: &Log, from: Offset) -> Result<VerifyTierResponse, Error> {
     let log_start = log.raft_group.with_state(Partition::log_start);
-    let found = match find_missing(log, from.max(log_start)).await {
+    let mut found = match find_missing(log, from.max(log_start)).await {
         Ok(found) => found,
         Err(Failure::Log(error)) => return Err(error),
         Err(error) => {
@@ -68,7 +68,8 @@ async fn compare(log: &Log, from: Offset) -> Result<VerifyTierResponse, Error> {
             return Err(Error::TierUnavailable { topic, partition });
         }
     };
-    for it in &found.missing {
+    found.is_moving = log.tier().may_be_moving();
+    for it in found.missing.iter().filter(|_| !found.is_moving) {
         log.raft_group.group().metrics().tier().damaged();
         tracing::error!(
             topic = log.topic,
@@ -81,7 +82,7 @@ async fn compare(log: &Log, from: Offset) -> Result<VerifyTierResponse, Error> {
     let compared = i64::from(from)..found.next_offset.unwrap_or(i64::MAX);
     let missed = &mut log.uploads().missed;
     missed.take_if(|it| compared.contains(&it.start_offset));
-    *missed = missed.or(found.missing.first().copied());
+    *missed = missed.or(found.missing.first().copied().filter(|_| !found.is_moving));
     Ok(found)
 }
 
