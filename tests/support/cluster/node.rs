@@ -72,7 +72,18 @@ impl Options {
         // The environment of who runs the tests configures nothing.
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();
-            if text.starts_with("KELDA_") || text.starts_with("OTEL_") {
+            if [
+                "KELDA_",
+                "OTEL_",
+                "AWS_",
+                "AZURE_",
+                "GOOGLE_",
+                "GCE_",
+                "IDENTITY_",
+            ]
+            .iter()
+            .any(|it| text.starts_with(it))
+            {
                 command.env_remove(name);
             }
         }

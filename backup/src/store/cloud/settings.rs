@@ -84,11 +84,18 @@ pub(super) fn google(
         builder = builder.with_base_url(endpoint);
     }
     let file = match environment.variable(&["GOOGLE_APPLICATION_CREDENTIALS"]) {
+        // The error of `object_store` would repeat the value, which may be the key itself.
+        Some(named) if !environment.path(&named.text).is_file() => {
+            return Err(named.wrong("must be the path of a key file"));
+        }
         Some(named) => Some(environment.path(&named.text)),
         None => Some(environment.path(GCLOUD_FILE)).filter(|it| it.exists()),
     };
     let mut metadata_host = None;
     if let Some(key) = environment.variable(&["GOOGLE_SERVICE_ACCOUNT_KEY"]) {
+        if !key.text.starts_with('{') {
+            return Err(key.wrong("must be the JSON of a key file"));
+        }
         builder = builder.with_service_account_key(key.text);
     } else if let Some(file) = file {
         builder = builder.with_application_credentials(file.to_string_lossy());
@@ -96,6 +103,7 @@ pub(super) fn google(
         if host.text.parse::<http::uri::Authority>().is_err() {
             return Err(host.wrong("must be a host such as metadata.google.internal"));
         }
+        check_raw(&["GCE_METADATA_HOST", "GCE_METADATA_IP"])?;
         metadata_host = Some(host.text);
     } else {
         return Err(unset(
@@ -174,6 +182,9 @@ pub(super) fn azure(
             ));
         }
     };
+    if kind == "managed_identity" {
+        check_raw(&["IDENTITY_HEADER"])?;
+    }
     if let Some(key) = environment.variable(&["AZURE_STORAGE_ENCRYPTION_KEY"]) {
         builder = builder.with_encryption_key(key.text);
     }
@@ -185,6 +196,17 @@ pub(super) fn azure(
         .with_http_connector(Connector::new(timeout, None))
         .build();
     Ok((built.map(|it| Box::new(it) as _), endpoint))
+}
+
+/// `object_store` reads these variables itself, and does not trim them.
+fn check_raw(variables: &[&str]) -> Result<(), Error> {
+    let is_wrong = |name: &&&str| {
+        std::env::var(name).is_ok_and(|it| !it.bytes().all(|it| it.is_ascii_graphic()))
+    };
+    match variables.iter().find(is_wrong) {
+        Some(name) => Err(unset(name, "must have no space or line break")),
+        None => Ok(()),
+    }
 }
 
 /// Without a final slash.

@@ -21,13 +21,20 @@ fn missing_credentials_are_an_error_and_a_wrong_variable_is_named() {
     const ACCOUNT: &str = "AZURE_STORAGE_ACCOUNT=a";
     for (variables, said) in [
         ("", "GOOGLE_APPLICATION_CREDENTIALS is not set"),
-        ("GOOGLE_APPLICATION_CREDENTIALS=/no/file", "/no/file"),
+        (
+            "GOOGLE_APPLICATION_CREDENTIALS={secret}",
+            "must be the path",
+        ),
+        ("GOOGLE_SERVICE_ACCOUNT_KEY=\"secret\"", "must be the JSON"),
         ("GOOGLE_SERVICE_ACCOUNT_KEY={}", "private_key"),
         ("GOOGLE_BASE_URL=nowhere", "GOOGLE_BASE_URL must be a URL"),
         ("GCE_METADATA_HOST=http://a.test/", "must be a host"),
     ] {
         let found = open(Service::Google, variables);
-        assert!(found.contains(said), "{variables}: {found}");
+        assert!(
+            found.contains(said) && !found.contains("secret"),
+            "{variables}: {found}"
+        );
     }
     for (variables, said) in [
         ("", "AZURE_STORAGE_KEY is not set"),
