@@ -162,7 +162,10 @@ async fn plan<'a>(
 }
 
 fn needs_hold(topic: &v1::Topic) -> bool {
-    log::keeps_until_settled(topic) || topic.config.is_some_and(|it| it.compact())
+    // A pass also frees the refused writes of a topic whose size is limited.
+    let has_passes =
+        |it: v1::TopicConfig| it.compact() || it.key_index() || it.retention_bytes > Some(0);
+    log::keeps_until_settled(topic) || topic.config.is_some_and(has_passes)
 }
 
 async fn ranges(run: &Run<'_>, topic: &v1::Topic, ends: Ends<'_>) -> Result<Ranges, Error> {

@@ -118,7 +118,7 @@ impl Situation {
             tombstones_before: self.tombstones_before().min(keeps_from),
             keeps_from: Some(keeps_from).filter(|it| *it < end_offset),
             accepts_loss,
-            record_bytes: if self.config.compact { 0 } else { record_bytes },
+            record_bytes,
         };
         (end_offset > self.log_start && (accepts_loss || is_due)).then_some(start)
     }

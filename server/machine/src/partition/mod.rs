@@ -195,7 +195,7 @@ impl Partition {
     pub fn last_sequence(&self, session: &str, epoch: i32) -> Option<i64> {
         self.sessions
             .get(session)
-            .filter(|state| state.epoch == epoch)
+            .filter(|state| state.epoch == epoch && state.last_sequence >= 0)
             .map(|state| state.last_sequence)
     }
 

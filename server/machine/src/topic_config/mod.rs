@@ -27,6 +27,11 @@ impl Effective {
     pub fn requires_keys(&self) -> bool {
         self.compact || self.key_index
     }
+
+    /// Tables have passes, and so does a topic whose size is limited, to free its refused writes.
+    pub fn has_passes(&self) -> bool {
+        self.requires_keys() || self.retention_bytes.is_some() && !self.keep_until_settled
+    }
 }
 
 /// A field of a request that is not valid.

@@ -3,6 +3,7 @@
 mod backup;
 mod checks;
 mod conditions;
+mod full_passes;
 mod homes;
 mod locks;
 mod recover;

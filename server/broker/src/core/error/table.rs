@@ -62,7 +62,7 @@ pub enum TableError {
     },
     /// The condition holds by now.
     #[error(
-        "an attempt of this write was refused for its condition, and that is final: try again with a new idempotency key or sequence"
+        "an attempt of this write was refused for its condition, and that is final: try again with a new idempotency key, or a higher epoch of its session or sequence of its writer"
     )]
     RefusedBefore { expected_offset: Option<i64> },
     #[error(

@@ -1,8 +1,8 @@
-//! Finds offsets and sizes by the offset rows of a replica, without reading a record.
+//! Finds offsets and sizes by the offset rows and the carries of a replica.
 
 use kelda_consensus::PartitionView;
 use kelda_storage::{self as storage, Search};
-use kelda_types::{LogIndex, Offset, OffsetRow};
+use kelda_types::{LogIndex, Offset, OffsetRow, Since};
 
 use super::local::batch_headers;
 use crate::log::Log;
@@ -61,4 +61,56 @@ pub(crate) async fn bytes_before(log: &Log, row: &OffsetRow, at: Offset) -> u64 
         }
     });
     row.end_bytes.saturating_sub(length.map_or(0, u64::from))
+}
+
+/// The first record of a base that is not older than a time.
+pub(crate) struct Young {
+    /// The end of the older records.
+    pub(crate) older_end: Offset,
+    /// `None` if its carry cannot be read.
+    pub(crate) offset: Option<Offset>,
+    pub(crate) time_ms: i64,
+}
+
+/// `None` if the whole base is older from `start` on. It reads a carry, since a pass may pack old records together with new ones.
+pub(crate) async fn first_carried_since(
+    log: &Log,
+    start: Offset,
+    since: Since,
+) -> Result<Option<Young>, storage::Error> {
+    let (row, has_rows) = log.raft_group.with_carries(|rows| {
+        let mut visible = rows.iter().skip_while(|it| it.end_offset <= start.0);
+        let row = visible.find(|it| since.matches(Offset(it.end_offset - 1), it.append_time_ms));
+        (row.copied(), !rows.is_empty())
+    });
+    let Some(row) = row else {
+        // Without rows, a snapshot or a trim has just taken the base, and nothing is known of its age.
+        return Ok((!has_rows).then_some(Young {
+            older_end: start,
+            offset: None,
+            time_ms: 0,
+        }));
+    };
+    let (mut end, mut found) = (Offset(row.start_offset).max(start), None);
+    // A damaged carry goes as a whole, by the time in its row.
+    let source = match log.raft_group.read_base(end).await {
+        Err(error) if error.is_corrupt() => None,
+        read => read?,
+    };
+    if let Some(source) = source {
+        let _ = source.for_each(|record| {
+            if found.is_some() || record.offset < end {
+                return;
+            }
+            match since.matches(record.offset, record.append_time_ms) {
+                true => found = Some((record.offset, record.append_time_ms)),
+                false => end = Offset(record.offset.0 + 1),
+            }
+        });
+    }
+    Ok(Some(Young {
+        older_end: end,
+        offset: found.map(|it| it.0),
+        time_ms: found.map_or(row.append_time_ms, |it| it.1),
+    }))
 }

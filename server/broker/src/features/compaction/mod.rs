@@ -180,10 +180,9 @@ fn logs_of(lookup: &TopicLookup, is_meant: fn(&TopicHandle) -> bool) -> Vec<Arc<
     topics.flat_map(|it| directory::logs(it)).cloned().collect()
 }
 
-/// Tables have passes, and so does a topic whose size is limited, to free its refused writes. A tier frees them by its uploads.
+/// A tier frees refused writes by its uploads.
 fn has_passes(TopicHandle { topic, config, .. }: &TopicHandle) -> bool {
-    let is_limited = config.retention_bytes.is_some() && !config.keep_until_settled;
-    config.compact || config.key_index || is_limited && !topic.was_tiered()
+    config.has_passes() && !topic.was_tiered()
 }
 
 /// Spares the logs without compaction a survey, since they rarely need a pass.

@@ -1,7 +1,7 @@
-//! Measures a log by its rows, without reading a record.
+//! Measures a log by its rows.
 
 use kelda_machine::{
-    compaction::{Backlog, Needs, Situation, Whole, inflation},
+    compaction::{Backlog, GAIN_BYTES_MIN, Needs, Situation, Whole, inflation},
     partition::Partition,
 };
 use kelda_proto::v1::CompactionHold;
@@ -13,7 +13,7 @@ use crate::{
     Error,
     contract::offset,
     log::Log,
-    read::rows::{bytes_before, record_bytes_from},
+    read::rows::{bytes_before, first_carried_since, record_bytes_from},
 };
 
 pub(super) struct Survey {
@@ -55,6 +55,17 @@ pub(super) async fn survey(
         if old_at_ms > now_ms {
             (end, hold) = (offset(keeps_from).max(view.log_start), CompactionHold::Age);
             valid_until_ms = old_at_ms;
+            // Otherwise full passes could follow each other for ever, and compact nothing.
+            if state.pass.is_some()
+                || raft_group.with_state(Partition::refused_bytes) >= GAIN_BYTES_MIN
+            {
+                let since = raft_group
+                    .with_state(|it| it.appended_since(now_ms.saturating_sub(after_ms), now_ms));
+                let young = first_carried_since(log, end, since).await;
+                end = young
+                    .map_err(|error| log.storage_error(&error))?
+                    .map_or(end, |it| it.older_end);
+            }
         }
     }
     let unsettled = offset(needs.unsettled_offset).max(view.log_start);

@@ -7,7 +7,7 @@ use kelda_machine::compaction::{Needs, Situation};
 use kelda_proto::{
     internal::v1::{
         Deletion, PartitionCommand,
-        partition_command::{Command, Trim},
+        partition_command::{Command, StartPass, Trim},
     },
     v1::CompactionHold,
 };
@@ -128,7 +128,10 @@ impl Turn<'_> {
             self.copy(&situation).await?;
             return Ok(Outcome::Again);
         }
-        let start = next_pass(&situation).ok_or(Stop::Held(CompactionHold::ConsumerGroup))?;
+        // A full pass would pack the records of a cut together with later ones.
+        let passes_cut = |it: &StartPass| self.cut_end().is_some_and(|end| end < it.end_offset);
+        let start = next_pass(&situation).filter(|it| accepts_loss || !passes_cut(it));
+        let start = start.ok_or(Stop::Held(CompactionHold::ConsumerGroup))?;
         log.compaction().advance(0);
         self.commit(vec![(Command::StartPass(start), None)]).await?;
         self.copy(&situation).await?;
@@ -174,12 +177,17 @@ impl Turn<'_> {
             *compactor.unanswered.locked() = Some(Instant::now());
             Stop::Held(CompactionHold::ConsumerGroup)
         })?;
-        // A base that passes a cut would lack the values of that moment. But only a pass frees the space of a table.
-        if compactor.storage.takes_records() {
-            let ends = log.holds().current().into_iter().map(|it| it.end);
-            needs.unsettled_offset = ends.fold(needs.unsettled_offset, i64::min);
-        }
+        needs.unsettled_offset = needs
+            .unsettled_offset
+            .min(self.cut_end().unwrap_or(i64::MAX));
         Ok(survey(log, seen, needs, compactor.clock.now_ms()).await?)
+    }
+
+    /// A base that passes a cut would lack the values of that moment. But only a pass frees the space of a table.
+    fn cut_end(&self) -> Option<i64> {
+        let ends = self.log.holds().current().into_iter().map(|it| it.end);
+        ends.min()
+            .filter(|_| self.compactor.storage.takes_records())
     }
 
     pub(super) fn check_current(&self) -> Result<(), Stop> {

@@ -6,7 +6,10 @@ use kelda_storage::{Error, Search};
 use kelda_types::{Offset, Since, lock::Locked as _};
 
 use super::State;
-use crate::{log::Log, read::rows::record_bytes_from};
+use crate::{
+    log::Log,
+    read::rows::{first_carried_since, record_bytes_from},
+};
 
 /// Whether a search that has found this offset among the offset rows must go on in the base.
 pub(super) fn decides(view: &PartitionView, found: Offset) -> bool {
@@ -16,8 +19,6 @@ pub(super) fn decides(view: &PartitionView, found: Offset) -> bool {
 }
 
 /// The end of the older records, and the append time of the next one; `None` if the whole base is older.
-///
-/// It looks at single records, since each pass may pack an old one together with new ones.
 pub(super) async fn first_since(
     log: &Log,
     view: &PartitionView,
@@ -28,36 +29,13 @@ pub(super) async fn first_since(
     if let Some((_, time_ms)) = oldest.filter(|(at, time_ms)| since.matches(*at, *time_ms)) {
         return Ok(Some((start, time_ms)));
     }
-    let (row, has_rows) = log.raft_group.with_carries(|rows| {
-        let mut visible = rows.iter().skip_while(|it| it.end_offset <= start.0);
-        let row = visible.find(|it| since.matches(Offset(it.end_offset - 1), it.append_time_ms));
-        (row.copied(), !rows.is_empty())
-    });
-    let Some(row) = row else {
-        // Without rows, a snapshot or a trim has just taken the base, and nothing is known of its age.
-        return Ok((!has_rows).then_some((start, 0)));
+    let Some(young) = first_carried_since(log, start, since).await? else {
+        return Ok(None);
     };
-    let (mut end, mut found) = (Offset(row.start_offset).max(start), None);
-    // A damaged carry goes as a whole, by the time in its row.
-    let source = match log.raft_group.read_base(end).await {
-        Err(error) if error.is_corrupt() => None,
-        read => read?,
-    };
-    if let Some(source) = source {
-        let _ = source.for_each(|record| {
-            if found.is_some() || record.offset < end {
-                return;
-            }
-            match since.matches(record.offset, record.append_time_ms) {
-                true => found = Some((record.offset, record.append_time_ms)),
-                false => end = Offset(record.offset.0 + 1),
-            }
-        });
+    if young.older_end == start {
+        *log.state::<State>().oldest.locked() = young.offset.map(|it| (it, young.time_ms));
     }
-    if end == start {
-        *log.state::<State>().oldest.locked() = found;
-    }
-    Ok(Some((end, found.map_or(row.append_time_ms, |it| it.1))))
+    Ok(Some((young.older_end, young.time_ms)))
 }
 
 /// The start of the first carry that has some of the partition's last `bytes_max` bytes. The copy of an open pass does not count.

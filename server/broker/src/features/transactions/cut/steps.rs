@@ -144,9 +144,9 @@ impl Cuts {
     }
 }
 
-/// Whether the topic removes records because of later ones, or of later acks.
-fn is_held(topic: &TopicHandle) -> bool {
-    topic.config.compact || topic.config.keep_until_settled
+/// Whether the topic may have passes, or removes records because of later acks.
+fn is_held(TopicHandle { config, .. }: &TopicHandle) -> bool {
+    config.has_passes() || config.keep_until_settled
 }
 
 fn end_of(log: &Log, cut_id: u64, is_held: bool) -> CutPartition {
