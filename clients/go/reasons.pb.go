@@ -214,7 +214,7 @@ const (
 	ErrUnknownSchedule Reason = "UNKNOWN_SCHEDULE"
 	// A job with this unique key waits or runs. AddJob reports that in its response instead.
 	ErrDuplicateJob Reason = "DUPLICATE_JOB"
-	// The records are in the store of tiered topics, and the partition's leader cannot read from it now. They are not lost.
+	// The records are in the store of tiered topics, and the partition's leader cannot read from it now, or a moved store lacks them.
 	ErrTierUnavailable Reason = "TIER_UNAVAILABLE"
 	// A topic cannot become tiered, because a node has no --tier.
 	ErrTierDisabled Reason = "TIER_DISABLED"

@@ -21,18 +21,296 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Asks for a cut.
+type TakeCutRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only these topics, as far as they exist, and all dead-letter topics. None: all topics.
+	Topics        []string `protobuf:"bytes,1,rep,name=topics,proto3" json:"topics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakeCutRequest) Reset() {
+	*x = TakeCutRequest{}
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakeCutRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakeCutRequest) ProtoMessage() {}
+
+func (x *TakeCutRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakeCutRequest.ProtoReflect.Descriptor instead.
+func (*TakeCutRequest) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *TakeCutRequest) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+// The cut.
+type TakeCutResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its id. 0: the cluster has never had a transaction, so no cut was taken.
+	CutId uint64 `protobuf:"fixed64,1,opt,name=cut_id,json=cutId,proto3" json:"cut_id,omitempty"`
+	// All partitions of the topics that are open to clients. Those of one topic are in ascending order.
+	Partitions    []*CutPartition `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakeCutResponse) Reset() {
+	*x = TakeCutResponse{}
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakeCutResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakeCutResponse) ProtoMessage() {}
+
+func (x *TakeCutResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakeCutResponse.ProtoReflect.Descriptor instead.
+func (*TakeCutResponse) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TakeCutResponse) GetCutId() uint64 {
+	if x != nil {
+		return x.CutId
+	}
+	return 0
+}
+
+func (x *TakeCutResponse) GetPartitions() []*CutPartition {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+// The offsets of a partition in a cut.
+type CutPartition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Id of the topic.
+	TopicId uint64 `protobuf:"varint,1,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
+	// Partition.
+	Partition int32 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	// Oldest offset.
+	LogStartOffset int64 `protobuf:"varint,3,opt,name=log_start_offset,json=logStartOffset,proto3" json:"log_start_offset,omitempty"`
+	// Offset after the newest record.
+	EndOffset     int64 `protobuf:"varint,4,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CutPartition) Reset() {
+	*x = CutPartition{}
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CutPartition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CutPartition) ProtoMessage() {}
+
+func (x *CutPartition) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CutPartition.ProtoReflect.Descriptor instead.
+func (*CutPartition) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CutPartition) GetTopicId() uint64 {
+	if x != nil {
+		return x.TopicId
+	}
+	return 0
+}
+
+func (x *CutPartition) GetPartition() int32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *CutPartition) GetLogStartOffset() int64 {
+	if x != nil {
+		return x.LogStartOffset
+	}
+	return 0
+}
+
+func (x *CutPartition) GetEndOffset() int64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
+// Names the parts of a cut that the caller has yet to copy.
+type HoldCutRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// From TakeCut.
+	CutId uint64 `protobuf:"fixed64,1,opt,name=cut_id,json=cutId,proto3" json:"cut_id,omitempty"`
+	// As TakeCut returned them. Only those of topics with compact or keep_until_settled count.
+	Partitions []*CutPartition `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
+	// Whether the states of the consumer groups are kept.
+	KeepGroups    bool `protobuf:"varint,3,opt,name=keep_groups,json=keepGroups,proto3" json:"keep_groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldCutRequest) Reset() {
+	*x = HoldCutRequest{}
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldCutRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldCutRequest) ProtoMessage() {}
+
+func (x *HoldCutRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldCutRequest.ProtoReflect.Descriptor instead.
+func (*HoldCutRequest) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *HoldCutRequest) GetCutId() uint64 {
+	if x != nil {
+		return x.CutId
+	}
+	return 0
+}
+
+func (x *HoldCutRequest) GetPartitions() []*CutPartition {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *HoldCutRequest) GetKeepGroups() bool {
+	if x != nil {
+		return x.KeepGroups
+	}
+	return false
+}
+
+// The nodes that could be reached hold the cut.
+type HoldCutResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HoldCutResponse) Reset() {
+	*x = HoldCutResponse{}
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HoldCutResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HoldCutResponse) ProtoMessage() {}
+
+func (x *HoldCutResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HoldCutResponse.ProtoReflect.Descriptor instead.
+func (*HoldCutResponse) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{4}
+}
+
 // Asks for the state of a consumer group.
 type ExportGroupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name.
-	Group         string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Its state in this cut; 0: its state now. INVALID_FIELD if the coordinator does not hold the cut, as after a change of its
+	// leader: take a new one.
+	CutId         uint64 `protobuf:"fixed64,2,opt,name=cut_id,json=cutId,proto3" json:"cut_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ExportGroupRequest) Reset() {
 	*x = ExportGroupRequest{}
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[0]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -44,7 +322,7 @@ func (x *ExportGroupRequest) String() string {
 func (*ExportGroupRequest) ProtoMessage() {}
 
 func (x *ExportGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[0]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -57,7 +335,7 @@ func (x *ExportGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportGroupRequest.ProtoReflect.Descriptor instead.
 func (*ExportGroupRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{0}
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ExportGroupRequest) GetGroup() string {
@@ -65,6 +343,13 @@ func (x *ExportGroupRequest) GetGroup() string {
 		return x.Group
 	}
 	return ""
+}
+
+func (x *ExportGroupRequest) GetCutId() uint64 {
+	if x != nil {
+		return x.CutId
+	}
+	return 0
 }
 
 // A part of the state.
@@ -78,7 +363,7 @@ type ExportGroupResponse struct {
 
 func (x *ExportGroupResponse) Reset() {
 	*x = ExportGroupResponse{}
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[1]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -90,7 +375,7 @@ func (x *ExportGroupResponse) String() string {
 func (*ExportGroupResponse) ProtoMessage() {}
 
 func (x *ExportGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[1]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -103,7 +388,7 @@ func (x *ExportGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportGroupResponse.ProtoReflect.Descriptor instead.
 func (*ExportGroupResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{1}
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ExportGroupResponse) GetPage() *GroupExport {
@@ -133,7 +418,7 @@ type BeginRestoreRequest struct {
 
 func (x *BeginRestoreRequest) Reset() {
 	*x = BeginRestoreRequest{}
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[2]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -145,7 +430,7 @@ func (x *BeginRestoreRequest) String() string {
 func (*BeginRestoreRequest) ProtoMessage() {}
 
 func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[2]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -158,7 +443,7 @@ func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
 func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{2}
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BeginRestoreRequest) GetName() string {
@@ -207,7 +492,7 @@ type BeginRestoreResponse struct {
 
 func (x *BeginRestoreResponse) Reset() {
 	*x = BeginRestoreResponse{}
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[3]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -219,7 +504,7 @@ func (x *BeginRestoreResponse) String() string {
 func (*BeginRestoreResponse) ProtoMessage() {}
 
 func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[3]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -232,7 +517,7 @@ func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreResponse.ProtoReflect.Descriptor instead.
 func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{3}
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *BeginRestoreResponse) GetTopic() *Topic {
@@ -266,7 +551,7 @@ type RestoreRecordsRequest struct {
 
 func (x *RestoreRecordsRequest) Reset() {
 	*x = RestoreRecordsRequest{}
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[4]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -278,7 +563,7 @@ func (x *RestoreRecordsRequest) String() string {
 func (*RestoreRecordsRequest) ProtoMessage() {}
 
 func (x *RestoreRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[4]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -291,7 +576,7 @@ func (x *RestoreRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRecordsRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{4}
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RestoreRecordsRequest) GetTopic() string {
@@ -359,7 +644,7 @@ type RestoredBatch struct {
 
 func (x *RestoredBatch) Reset() {
 	*x = RestoredBatch{}
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[5]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -371,7 +656,7 @@ func (x *RestoredBatch) String() string {
 func (*RestoredBatch) ProtoMessage() {}
 
 func (x *RestoredBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[5]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -384,7 +669,7 @@ func (x *RestoredBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoredBatch.ProtoReflect.Descriptor instead.
 func (*RestoredBatch) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{5}
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RestoredBatch) GetContent() isRestoredBatch_Content {
@@ -441,7 +726,7 @@ type RestoreRecordsResponse struct {
 
 func (x *RestoreRecordsResponse) Reset() {
 	*x = RestoreRecordsResponse{}
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[6]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -453,7 +738,7 @@ func (x *RestoreRecordsResponse) String() string {
 func (*RestoreRecordsResponse) ProtoMessage() {}
 
 func (x *RestoreRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[6]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -466,7 +751,7 @@ func (x *RestoreRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRecordsResponse.ProtoReflect.Descriptor instead.
 func (*RestoreRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{6}
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RestoreRecordsResponse) GetEndOffset() int64 {
@@ -493,7 +778,7 @@ type ImportGroupRequest struct {
 
 func (x *ImportGroupRequest) Reset() {
 	*x = ImportGroupRequest{}
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -505,7 +790,7 @@ func (x *ImportGroupRequest) String() string {
 func (*ImportGroupRequest) ProtoMessage() {}
 
 func (x *ImportGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[7]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -518,7 +803,7 @@ func (x *ImportGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportGroupRequest.ProtoReflect.Descriptor instead.
 func (*ImportGroupRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{7}
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ImportGroupRequest) GetPage() *GroupExport {
@@ -560,7 +845,7 @@ type ImportGroupResponse struct {
 
 func (x *ImportGroupResponse) Reset() {
 	*x = ImportGroupResponse{}
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -572,7 +857,7 @@ func (x *ImportGroupResponse) String() string {
 func (*ImportGroupResponse) ProtoMessage() {}
 
 func (x *ImportGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[8]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -585,7 +870,7 @@ func (x *ImportGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportGroupResponse.ProtoReflect.Descriptor instead.
 func (*ImportGroupResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{8}
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ImportGroupResponse) GetPartitionCount() int32 {
@@ -610,7 +895,7 @@ type FinishRestoreRequest struct {
 
 func (x *FinishRestoreRequest) Reset() {
 	*x = FinishRestoreRequest{}
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -622,7 +907,7 @@ func (x *FinishRestoreRequest) String() string {
 func (*FinishRestoreRequest) ProtoMessage() {}
 
 func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -635,7 +920,7 @@ func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestoreRequest.ProtoReflect.Descriptor instead.
 func (*FinishRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{9}
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FinishRestoreRequest) GetTopic() string {
@@ -668,7 +953,7 @@ type FinishRestoreResponse struct {
 
 func (x *FinishRestoreResponse) Reset() {
 	*x = FinishRestoreResponse{}
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -680,7 +965,7 @@ func (x *FinishRestoreResponse) String() string {
 func (*FinishRestoreResponse) ProtoMessage() {}
 
 func (x *FinishRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -693,7 +978,7 @@ func (x *FinishRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestoreResponse.ProtoReflect.Descriptor instead.
 func (*FinishRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{10}
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{15}
 }
 
 // Asks for retention to apply again.
@@ -709,7 +994,7 @@ type ReleaseTopicRequest struct {
 
 func (x *ReleaseTopicRequest) Reset() {
 	*x = ReleaseTopicRequest{}
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -721,7 +1006,7 @@ func (x *ReleaseTopicRequest) String() string {
 func (*ReleaseTopicRequest) ProtoMessage() {}
 
 func (x *ReleaseTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -734,7 +1019,7 @@ func (x *ReleaseTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseTopicRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseTopicRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{11}
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReleaseTopicRequest) GetTopic() string {
@@ -762,7 +1047,7 @@ type ReleaseTopicResponse struct {
 
 func (x *ReleaseTopicResponse) Reset() {
 	*x = ReleaseTopicResponse{}
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -774,7 +1059,7 @@ func (x *ReleaseTopicResponse) String() string {
 func (*ReleaseTopicResponse) ProtoMessage() {}
 
 func (x *ReleaseTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_backup_service_proto_msgTypes[12]
+	mi := &file_kelda_v1_backup_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -787,7 +1072,7 @@ func (x *ReleaseTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseTopicResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseTopicResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{12}
+	return file_kelda_v1_backup_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReleaseTopicResponse) GetReleased() bool {
@@ -801,9 +1086,31 @@ var File_kelda_v1_backup_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_backup_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dkelda/v1/backup_service.proto\x12\bkelda.v1\x1a\x14kelda/v1/group.proto\x1a\x1bkelda/v1/group_export.proto\x1a\x15kelda/v1/record.proto\x1a\x15kelda/v1/schema.proto\x1a\x14kelda/v1/topic.proto\"*\n" +
+	"\x1dkelda/v1/backup_service.proto\x12\bkelda.v1\x1a\x14kelda/v1/group.proto\x1a\x1bkelda/v1/group_export.proto\x1a\x15kelda/v1/record.proto\x1a\x15kelda/v1/schema.proto\x1a\x14kelda/v1/topic.proto\"(\n" +
+	"\x0eTakeCutRequest\x12\x16\n" +
+	"\x06topics\x18\x01 \x03(\tR\x06topics\"`\n" +
+	"\x0fTakeCutResponse\x12\x15\n" +
+	"\x06cut_id\x18\x01 \x01(\x06R\x05cutId\x126\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\v2\x16.kelda.v1.CutPartitionR\n" +
+	"partitions\"\x90\x01\n" +
+	"\fCutPartition\x12\x19\n" +
+	"\btopic_id\x18\x01 \x01(\x04R\atopicId\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12(\n" +
+	"\x10log_start_offset\x18\x03 \x01(\x03R\x0elogStartOffset\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x04 \x01(\x03R\tendOffset\"\x80\x01\n" +
+	"\x0eHoldCutRequest\x12\x15\n" +
+	"\x06cut_id\x18\x01 \x01(\x06R\x05cutId\x126\n" +
+	"\n" +
+	"partitions\x18\x02 \x03(\v2\x16.kelda.v1.CutPartitionR\n" +
+	"partitions\x12\x1f\n" +
+	"\vkeep_groups\x18\x03 \x01(\bR\n" +
+	"keepGroups\"\x11\n" +
+	"\x0fHoldCutResponse\"A\n" +
 	"\x12ExportGroupRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"@\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x15\n" +
+	"\x06cut_id\x18\x02 \x01(\x06R\x05cutId\"@\n" +
 	"\x13ExportGroupResponse\x12)\n" +
 	"\x04page\x18\x01 \x01(\v2\x15.kelda.v1.GroupExportR\x04page\"\xe2\x01\n" +
 	"\x13BeginRestoreRequest\x12\x12\n" +
@@ -851,8 +1158,10 @@ const file_kelda_v1_backup_service_proto_rawDesc = "" +
 	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
 	"\t_topic_id\"2\n" +
 	"\x14ReleaseTopicResponse\x12\x1a\n" +
-	"\breleased\x18\x01 \x01(\bR\breleased2\xee\x03\n" +
-	"\rBackupService\x12L\n" +
+	"\breleased\x18\x01 \x01(\bR\breleased2\xee\x04\n" +
+	"\rBackupService\x12>\n" +
+	"\aTakeCut\x12\x18.kelda.v1.TakeCutRequest\x1a\x19.kelda.v1.TakeCutResponse\x12>\n" +
+	"\aHoldCut\x12\x18.kelda.v1.HoldCutRequest\x1a\x19.kelda.v1.HoldCutResponse\x12L\n" +
 	"\vExportGroup\x12\x1c.kelda.v1.ExportGroupRequest\x1a\x1d.kelda.v1.ExportGroupResponse0\x01\x12M\n" +
 	"\fBeginRestore\x12\x1d.kelda.v1.BeginRestoreRequest\x1a\x1e.kelda.v1.BeginRestoreResponse\x12S\n" +
 	"\x0eRestoreRecords\x12\x1f.kelda.v1.RestoreRecordsRequest\x1a .kelda.v1.RestoreRecordsResponse\x12J\n" +
@@ -873,53 +1182,64 @@ func file_kelda_v1_backup_service_proto_rawDescGZIP() []byte {
 	return file_kelda_v1_backup_service_proto_rawDescData
 }
 
-var file_kelda_v1_backup_service_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_kelda_v1_backup_service_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_kelda_v1_backup_service_proto_goTypes = []any{
-	(*ExportGroupRequest)(nil),     // 0: kelda.v1.ExportGroupRequest
-	(*ExportGroupResponse)(nil),    // 1: kelda.v1.ExportGroupResponse
-	(*BeginRestoreRequest)(nil),    // 2: kelda.v1.BeginRestoreRequest
-	(*BeginRestoreResponse)(nil),   // 3: kelda.v1.BeginRestoreResponse
-	(*RestoreRecordsRequest)(nil),  // 4: kelda.v1.RestoreRecordsRequest
-	(*RestoredBatch)(nil),          // 5: kelda.v1.RestoredBatch
-	(*RestoreRecordsResponse)(nil), // 6: kelda.v1.RestoreRecordsResponse
-	(*ImportGroupRequest)(nil),     // 7: kelda.v1.ImportGroupRequest
-	(*ImportGroupResponse)(nil),    // 8: kelda.v1.ImportGroupResponse
-	(*FinishRestoreRequest)(nil),   // 9: kelda.v1.FinishRestoreRequest
-	(*FinishRestoreResponse)(nil),  // 10: kelda.v1.FinishRestoreResponse
-	(*ReleaseTopicRequest)(nil),    // 11: kelda.v1.ReleaseTopicRequest
-	(*ReleaseTopicResponse)(nil),   // 12: kelda.v1.ReleaseTopicResponse
-	(*GroupExport)(nil),            // 13: kelda.v1.GroupExport
-	(*Topic)(nil),                  // 14: kelda.v1.Topic
-	(*SchemaVersion)(nil),          // 15: kelda.v1.SchemaVersion
-	(*StoredBatch)(nil),            // 16: kelda.v1.StoredBatch
-	(*OffsetRange)(nil),            // 17: kelda.v1.OffsetRange
+	(*TakeCutRequest)(nil),         // 0: kelda.v1.TakeCutRequest
+	(*TakeCutResponse)(nil),        // 1: kelda.v1.TakeCutResponse
+	(*CutPartition)(nil),           // 2: kelda.v1.CutPartition
+	(*HoldCutRequest)(nil),         // 3: kelda.v1.HoldCutRequest
+	(*HoldCutResponse)(nil),        // 4: kelda.v1.HoldCutResponse
+	(*ExportGroupRequest)(nil),     // 5: kelda.v1.ExportGroupRequest
+	(*ExportGroupResponse)(nil),    // 6: kelda.v1.ExportGroupResponse
+	(*BeginRestoreRequest)(nil),    // 7: kelda.v1.BeginRestoreRequest
+	(*BeginRestoreResponse)(nil),   // 8: kelda.v1.BeginRestoreResponse
+	(*RestoreRecordsRequest)(nil),  // 9: kelda.v1.RestoreRecordsRequest
+	(*RestoredBatch)(nil),          // 10: kelda.v1.RestoredBatch
+	(*RestoreRecordsResponse)(nil), // 11: kelda.v1.RestoreRecordsResponse
+	(*ImportGroupRequest)(nil),     // 12: kelda.v1.ImportGroupRequest
+	(*ImportGroupResponse)(nil),    // 13: kelda.v1.ImportGroupResponse
+	(*FinishRestoreRequest)(nil),   // 14: kelda.v1.FinishRestoreRequest
+	(*FinishRestoreResponse)(nil),  // 15: kelda.v1.FinishRestoreResponse
+	(*ReleaseTopicRequest)(nil),    // 16: kelda.v1.ReleaseTopicRequest
+	(*ReleaseTopicResponse)(nil),   // 17: kelda.v1.ReleaseTopicResponse
+	(*GroupExport)(nil),            // 18: kelda.v1.GroupExport
+	(*Topic)(nil),                  // 19: kelda.v1.Topic
+	(*SchemaVersion)(nil),          // 20: kelda.v1.SchemaVersion
+	(*StoredBatch)(nil),            // 21: kelda.v1.StoredBatch
+	(*OffsetRange)(nil),            // 22: kelda.v1.OffsetRange
 }
 var file_kelda_v1_backup_service_proto_depIdxs = []int32{
-	13, // 0: kelda.v1.ExportGroupResponse.page:type_name -> kelda.v1.GroupExport
-	14, // 1: kelda.v1.BeginRestoreRequest.source:type_name -> kelda.v1.Topic
-	15, // 2: kelda.v1.BeginRestoreRequest.schema_versions:type_name -> kelda.v1.SchemaVersion
-	14, // 3: kelda.v1.BeginRestoreResponse.topic:type_name -> kelda.v1.Topic
-	5,  // 4: kelda.v1.RestoreRecordsRequest.batches:type_name -> kelda.v1.RestoredBatch
-	16, // 5: kelda.v1.RestoredBatch.stored:type_name -> kelda.v1.StoredBatch
-	17, // 6: kelda.v1.RestoredBatch.lost:type_name -> kelda.v1.OffsetRange
-	13, // 7: kelda.v1.ImportGroupRequest.page:type_name -> kelda.v1.GroupExport
-	0,  // 8: kelda.v1.BackupService.ExportGroup:input_type -> kelda.v1.ExportGroupRequest
-	2,  // 9: kelda.v1.BackupService.BeginRestore:input_type -> kelda.v1.BeginRestoreRequest
-	4,  // 10: kelda.v1.BackupService.RestoreRecords:input_type -> kelda.v1.RestoreRecordsRequest
-	7,  // 11: kelda.v1.BackupService.ImportGroup:input_type -> kelda.v1.ImportGroupRequest
-	9,  // 12: kelda.v1.BackupService.FinishRestore:input_type -> kelda.v1.FinishRestoreRequest
-	11, // 13: kelda.v1.BackupService.ReleaseTopic:input_type -> kelda.v1.ReleaseTopicRequest
-	1,  // 14: kelda.v1.BackupService.ExportGroup:output_type -> kelda.v1.ExportGroupResponse
-	3,  // 15: kelda.v1.BackupService.BeginRestore:output_type -> kelda.v1.BeginRestoreResponse
-	6,  // 16: kelda.v1.BackupService.RestoreRecords:output_type -> kelda.v1.RestoreRecordsResponse
-	8,  // 17: kelda.v1.BackupService.ImportGroup:output_type -> kelda.v1.ImportGroupResponse
-	10, // 18: kelda.v1.BackupService.FinishRestore:output_type -> kelda.v1.FinishRestoreResponse
-	12, // 19: kelda.v1.BackupService.ReleaseTopic:output_type -> kelda.v1.ReleaseTopicResponse
-	14, // [14:20] is the sub-list for method output_type
-	8,  // [8:14] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	2,  // 0: kelda.v1.TakeCutResponse.partitions:type_name -> kelda.v1.CutPartition
+	2,  // 1: kelda.v1.HoldCutRequest.partitions:type_name -> kelda.v1.CutPartition
+	18, // 2: kelda.v1.ExportGroupResponse.page:type_name -> kelda.v1.GroupExport
+	19, // 3: kelda.v1.BeginRestoreRequest.source:type_name -> kelda.v1.Topic
+	20, // 4: kelda.v1.BeginRestoreRequest.schema_versions:type_name -> kelda.v1.SchemaVersion
+	19, // 5: kelda.v1.BeginRestoreResponse.topic:type_name -> kelda.v1.Topic
+	10, // 6: kelda.v1.RestoreRecordsRequest.batches:type_name -> kelda.v1.RestoredBatch
+	21, // 7: kelda.v1.RestoredBatch.stored:type_name -> kelda.v1.StoredBatch
+	22, // 8: kelda.v1.RestoredBatch.lost:type_name -> kelda.v1.OffsetRange
+	18, // 9: kelda.v1.ImportGroupRequest.page:type_name -> kelda.v1.GroupExport
+	0,  // 10: kelda.v1.BackupService.TakeCut:input_type -> kelda.v1.TakeCutRequest
+	3,  // 11: kelda.v1.BackupService.HoldCut:input_type -> kelda.v1.HoldCutRequest
+	5,  // 12: kelda.v1.BackupService.ExportGroup:input_type -> kelda.v1.ExportGroupRequest
+	7,  // 13: kelda.v1.BackupService.BeginRestore:input_type -> kelda.v1.BeginRestoreRequest
+	9,  // 14: kelda.v1.BackupService.RestoreRecords:input_type -> kelda.v1.RestoreRecordsRequest
+	12, // 15: kelda.v1.BackupService.ImportGroup:input_type -> kelda.v1.ImportGroupRequest
+	14, // 16: kelda.v1.BackupService.FinishRestore:input_type -> kelda.v1.FinishRestoreRequest
+	16, // 17: kelda.v1.BackupService.ReleaseTopic:input_type -> kelda.v1.ReleaseTopicRequest
+	1,  // 18: kelda.v1.BackupService.TakeCut:output_type -> kelda.v1.TakeCutResponse
+	4,  // 19: kelda.v1.BackupService.HoldCut:output_type -> kelda.v1.HoldCutResponse
+	6,  // 20: kelda.v1.BackupService.ExportGroup:output_type -> kelda.v1.ExportGroupResponse
+	8,  // 21: kelda.v1.BackupService.BeginRestore:output_type -> kelda.v1.BeginRestoreResponse
+	11, // 22: kelda.v1.BackupService.RestoreRecords:output_type -> kelda.v1.RestoreRecordsResponse
+	13, // 23: kelda.v1.BackupService.ImportGroup:output_type -> kelda.v1.ImportGroupResponse
+	15, // 24: kelda.v1.BackupService.FinishRestore:output_type -> kelda.v1.FinishRestoreResponse
+	17, // 25: kelda.v1.BackupService.ReleaseTopic:output_type -> kelda.v1.ReleaseTopicResponse
+	18, // [18:26] is the sub-list for method output_type
+	10, // [10:18] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_backup_service_proto_init() }
@@ -932,18 +1252,18 @@ func file_kelda_v1_backup_service_proto_init() {
 	file_kelda_v1_record_proto_init()
 	file_kelda_v1_schema_proto_init()
 	file_kelda_v1_topic_proto_init()
-	file_kelda_v1_backup_service_proto_msgTypes[5].OneofWrappers = []any{
+	file_kelda_v1_backup_service_proto_msgTypes[10].OneofWrappers = []any{
 		(*RestoredBatch_Stored)(nil),
 		(*RestoredBatch_Lost)(nil),
 	}
-	file_kelda_v1_backup_service_proto_msgTypes[11].OneofWrappers = []any{}
+	file_kelda_v1_backup_service_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_backup_service_proto_rawDesc), len(file_kelda_v1_backup_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

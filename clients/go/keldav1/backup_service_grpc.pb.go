@@ -19,6 +19,8 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
+	BackupService_TakeCut_FullMethodName        = "/kelda.v1.BackupService/TakeCut"
+	BackupService_HoldCut_FullMethodName        = "/kelda.v1.BackupService/HoldCut"
 	BackupService_ExportGroup_FullMethodName    = "/kelda.v1.BackupService/ExportGroup"
 	BackupService_BeginRestore_FullMethodName   = "/kelda.v1.BackupService/BeginRestore"
 	BackupService_RestoreRecords_FullMethodName = "/kelda.v1.BackupService/RestoreRecords"
@@ -34,8 +36,9 @@ const (
 // The calls that a backup program needs beside those of the other services. Any node takes any call, and each is safe to repeat.
 // They are refused during a rolling upgrade from a version without them.
 //
-// A backup exports the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In
-// this order, nothing refers to a record that the backup lacks.
+// A backup takes a cut, exports the consumer groups of that cut, and copies the records up to its ends. Without a cut, it exports
+// the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In this order, nothing
+// refers to a record that the backup lacks.
 //
 // A restore takes these steps, each for all its topics or consumer groups before the next:
 //
@@ -43,6 +46,18 @@ const (
 //
 // To give it up, delete its topics.
 type BackupServiceClient interface {
+	// Takes a *cut*: ends of partitions and states of consumer groups that have each transaction whole or not at all. It delays
+	// commits of transactions by at most 250 ms, and all callers together for at most a quarter of the time. Other writes go on.
+	// OVERLOADED: the transactions did not come to rest in that time. NO_LEADER: a partition, coordinator or home did not answer.
+	// UNIMPLEMENTED while the cluster has a node of release 0.4. The cut is held for 15 seconds.
+	TakeCut(ctx context.Context, in *TakeCutRequest, opts ...grpc.CallOption) (*TakeCutResponse, error)
+	// Holds the named parts of a cut for the next 30 seconds, and releases the others. Call it every few seconds.
+	//
+	// Compaction does not pass a held end, and reports COMPACTION_HOLD_CONSUMER_GROUP. A topic with keep_until_settled keeps its
+	// records from a held start on. A hold is not stored, and gives way to a disk at its floor, to a backlog at three quarters of
+	// retention_bytes, and to a ninth cut. So the caller MUST take a new cut if such a topic has lost records, or if it gets a
+	// sparse batch with offsets from the end on.
+	HoldCut(ctx context.Context, in *HoldCutRequest, opts ...grpc.CallOption) (*HoldCutResponse, error)
 	// Streams the committed state of a consumer group as of one instant, in one page or more. The export is whole only if the stream
 	// ends with OK. It does not disturb the members.
 	ExportGroup(ctx context.Context, in *ExportGroupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExportGroupResponse], error)
@@ -74,6 +89,26 @@ type backupServiceClient struct {
 
 func NewBackupServiceClient(cc grpc.ClientConnInterface) BackupServiceClient {
 	return &backupServiceClient{cc}
+}
+
+func (c *backupServiceClient) TakeCut(ctx context.Context, in *TakeCutRequest, opts ...grpc.CallOption) (*TakeCutResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TakeCutResponse)
+	err := c.cc.Invoke(ctx, BackupService_TakeCut_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *backupServiceClient) HoldCut(ctx context.Context, in *HoldCutRequest, opts ...grpc.CallOption) (*HoldCutResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HoldCutResponse)
+	err := c.cc.Invoke(ctx, BackupService_HoldCut_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
 }
 
 func (c *backupServiceClient) ExportGroup(ctx context.Context, in *ExportGroupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExportGroupResponse], error) {
@@ -152,8 +187,9 @@ func (c *backupServiceClient) ReleaseTopic(ctx context.Context, in *ReleaseTopic
 // The calls that a backup program needs beside those of the other services. Any node takes any call, and each is safe to repeat.
 // They are refused during a rolling upgrade from a version without them.
 //
-// A backup exports the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In
-// this order, nothing refers to a record that the backup lacks.
+// A backup takes a cut, exports the consumer groups of that cut, and copies the records up to its ends. Without a cut, it exports
+// the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In this order, nothing
+// refers to a record that the backup lacks.
 //
 // A restore takes these steps, each for all its topics or consumer groups before the next:
 //
@@ -161,6 +197,18 @@ func (c *backupServiceClient) ReleaseTopic(ctx context.Context, in *ReleaseTopic
 //
 // To give it up, delete its topics.
 type BackupServiceServer interface {
+	// Takes a *cut*: ends of partitions and states of consumer groups that have each transaction whole or not at all. It delays
+	// commits of transactions by at most 250 ms, and all callers together for at most a quarter of the time. Other writes go on.
+	// OVERLOADED: the transactions did not come to rest in that time. NO_LEADER: a partition, coordinator or home did not answer.
+	// UNIMPLEMENTED while the cluster has a node of release 0.4. The cut is held for 15 seconds.
+	TakeCut(context.Context, *TakeCutRequest) (*TakeCutResponse, error)
+	// Holds the named parts of a cut for the next 30 seconds, and releases the others. Call it every few seconds.
+	//
+	// Compaction does not pass a held end, and reports COMPACTION_HOLD_CONSUMER_GROUP. A topic with keep_until_settled keeps its
+	// records from a held start on. A hold is not stored, and gives way to a disk at its floor, to a backlog at three quarters of
+	// retention_bytes, and to a ninth cut. So the caller MUST take a new cut if such a topic has lost records, or if it gets a
+	// sparse batch with offsets from the end on.
+	HoldCut(context.Context, *HoldCutRequest) (*HoldCutResponse, error)
 	// Streams the committed state of a consumer group as of one instant, in one page or more. The export is whole only if the stream
 	// ends with OK. It does not disturb the members.
 	ExportGroup(*ExportGroupRequest, grpc.ServerStreamingServer[ExportGroupResponse]) error
@@ -194,6 +242,12 @@ type BackupServiceServer interface {
 // pointer dereference when methods are called.
 type UnimplementedBackupServiceServer struct{}
 
+func (UnimplementedBackupServiceServer) TakeCut(context.Context, *TakeCutRequest) (*TakeCutResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TakeCut not implemented")
+}
+func (UnimplementedBackupServiceServer) HoldCut(context.Context, *HoldCutRequest) (*HoldCutResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method HoldCut not implemented")
+}
 func (UnimplementedBackupServiceServer) ExportGroup(*ExportGroupRequest, grpc.ServerStreamingServer[ExportGroupResponse]) error {
 	return status.Error(codes.Unimplemented, "method ExportGroup not implemented")
 }
@@ -231,6 +285,42 @@ func RegisterBackupServiceServer(s grpc.ServiceRegistrar, srv BackupServiceServe
 		t.testEmbeddedByValue()
 	}
 	s.RegisterService(&BackupService_ServiceDesc, srv)
+}
+
+func _BackupService_TakeCut_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TakeCutRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupServiceServer).TakeCut(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: BackupService_TakeCut_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupServiceServer).TakeCut(ctx, req.(*TakeCutRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _BackupService_HoldCut_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HoldCutRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupServiceServer).HoldCut(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: BackupService_HoldCut_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupServiceServer).HoldCut(ctx, req.(*HoldCutRequest))
+	}
+	return interceptor(ctx, in, info, handler)
 }
 
 func _BackupService_ExportGroup_Handler(srv interface{}, stream grpc.ServerStream) error {
@@ -341,6 +431,14 @@ var BackupService_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "kelda.v1.BackupService",
 	HandlerType: (*BackupServiceServer)(nil),
 	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "TakeCut",
+			Handler:    _BackupService_TakeCut_Handler,
+		},
+		{
+			MethodName: "HoldCut",
+			Handler:    _BackupService_HoldCut_Handler,
+		},
 		{
 			MethodName: "BeginRestore",
 			Handler:    _BackupService_BeginRestore_Handler,

@@ -361,14 +361,14 @@ func (x *GetStatusResponse) GetTier() *TierStatus {
 	return nil
 }
 
-// A node's view of the store of tiered topics. An idle node sends no requests there, so it may be old.
+// A node's view of the store of tiered topics. An idle node makes no checks, so it may be old.
 type TierStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Result of the last check.
 	State TierState `protobuf:"varint,1,opt,name=state,proto3,enum=kelda.v1.TierState" json:"state,omitempty"`
 	// Its --tier.
 	Location string `protobuf:"bytes,2,opt,name=location,proto3" json:"location,omitempty"`
-	// The fault and its remedy, for people. Empty with TIER_STATE_OK.
+	// The fault and its remedy, for people. Empty with TIER_STATE_OK, unless a move of the store waits for AdoptTier.
 	Problem string `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
 	// Time of the last check, in milliseconds since the Unix epoch. 0: there was none.
 	CheckTimeMs int64 `protobuf:"varint,4,opt,name=check_time_ms,json=checkTimeMs,proto3" json:"check_time_ms,omitempty"`
@@ -464,9 +464,11 @@ func (x *TierStatus) GetDamage() *TierDamage {
 
 // Asks to adopt the store.
 type AdoptTierRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The caller's word that the nodes reach one store by different paths. Otherwise a move ends only once they all have the same.
+	AllowDifferentPaths bool `protobuf:"varint,1,opt,name=allow_different_paths,json=allowDifferentPaths,proto3" json:"allow_different_paths,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *AdoptTierRequest) Reset() {
@@ -497,6 +499,13 @@ func (x *AdoptTierRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use AdoptTierRequest.ProtoReflect.Descriptor instead.
 func (*AdoptTierRequest) Descriptor() ([]byte, []int) {
 	return file_kelda_v1_cluster_service_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AdoptTierRequest) GetAllowDifferentPaths() bool {
+	if x != nil {
+		return x.AllowDifferentPaths
+	}
+	return false
 }
 
 // The store afterwards.
@@ -1694,11 +1703,12 @@ type LostPartition struct {
 	Partition int32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
 	// Nodes whose replicas are silent or cannot be opened.
 	LostNodeIds []uint64 `protobuf:"varint,4,rep,packed,name=lost_node_ids,json=lostNodeIds,proto3" json:"lost_node_ids,omitempty"`
-	// Node with the best remaining replica. Absent: none is left, and everything in the partition is lost.
+	// Node with the best remaining replica. Absent: none is left, and only uploaded records can be kept.
 	SurvivorId *uint64 `protobuf:"varint,5,opt,name=survivor_id,json=survivorId,proto3,oneof" json:"survivor_id,omitempty"`
-	// The records before this offset are kept; later ones may be lost. Absent without a survivor, and for `__groups`.
+	// The records before this offset are kept, by the survivor or the tier; later ones may be lost. Absent if neither has any, and
+	// for `__groups`.
 	KeptEndOffset *int64 `protobuf:"varint,6,opt,name=kept_end_offset,json=keptEndOffset,proto3,oneof" json:"kept_end_offset,omitempty"`
-	// When the last of these records was appended, in milliseconds since the Unix epoch. Absent: there is none.
+	// When the last of these records was appended, in milliseconds since the Unix epoch. Absent: there is none, or only the tier has it.
 	KeptAppendTimeMs *int64 `protobuf:"varint,7,opt,name=kept_append_time_ms,json=keptAppendTimeMs,proto3,oneof" json:"kept_append_time_ms,omitempty"`
 	// Number of times that the partition was recovered before.
 	RecoveryCount uint32 `protobuf:"varint,8,opt,name=recovery_count,json=recoveryCount,proto3" json:"recovery_count,omitempty"`
@@ -1801,7 +1811,7 @@ type RecoverPartitionRequest struct {
 	TopicId uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3" json:"topic_id,omitempty"`
 	// Partition.
 	Partition int32 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
-	// Node whose replica is kept. Absent: the partition starts empty.
+	// Node whose replica is kept. Absent: the partition starts empty, or with its uploaded records.
 	SurvivorId *uint64 `protobuf:"varint,4,opt,name=survivor_id,json=survivorId,proto3,oneof" json:"survivor_id,omitempty"`
 	// Number of earlier recoveries. If there have been more, the call succeeds and changes nothing.
 	RecoveryCount uint32 `protobuf:"varint,5,opt,name=recovery_count,json=recoveryCount,proto3" json:"recovery_count,omitempty"`
@@ -2669,8 +2679,9 @@ const file_kelda_v1_cluster_service_proto_rawDesc = "" +
 	"\rcheck_time_ms\x18\x04 \x01(\x03R\vcheckTimeMs\x12\"\n" +
 	"\rupload_lag_ms\x18\x05 \x01(\x03R\vuploadLagMs\x12!\n" +
 	"\fupload_error\x18\x06 \x01(\tR\vuploadError\x12,\n" +
-	"\x06damage\x18\a \x01(\v2\x14.kelda.v1.TierDamageR\x06damage\"\x12\n" +
-	"\x10AdoptTierRequest\"=\n" +
+	"\x06damage\x18\a \x01(\v2\x14.kelda.v1.TierDamageR\x06damage\"F\n" +
+	"\x10AdoptTierRequest\x122\n" +
+	"\x15allow_different_paths\x18\x01 \x01(\bR\x13allowDifferentPaths\"=\n" +
 	"\x11AdoptTierResponse\x12(\n" +
 	"\x04tier\x18\x01 \x01(\v2\x14.kelda.v1.TierStatusR\x04tier\"N\n" +
 	"\n" +

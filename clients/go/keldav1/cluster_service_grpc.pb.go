@@ -72,11 +72,13 @@ type ClusterServiceClient interface {
 	// Forces such a partition to go on with its best remaining replica, or empty. THIS MAY LOSE ACKNOWLEDGED RECORDS. The silent
 	// nodes MUST NOT be running. If they come back, they delete their replicas of it. No offset is used twice: readers get
 	// CORRUPT_DATA for a range after the kept records, or OFFSET_OUT_OF_RANGE if none are kept. Answers when the decision is
-	// durable; a leader follows within seconds. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
+	// durable; a leader follows within seconds. A tiered partition also keeps its uploaded records, and gets a leader only when its
+	// node has read the store. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
 	RecoverPartition(ctx context.Context, in *RecoverPartitionRequest, opts ...grpc.CallOption) (*RecoverPartitionResponse, error)
 	// Makes the answering node's --tier the store of this cluster alone, which then uploads and deletes there. NO OTHER CLUSTER MAY
 	// STILL USE ITS OBJECTS. It ends TIER_STATE_COPY, and TIER_STATE_OTHER_STORE once no node has the former store any more. Records
-	// whose objects the store lacks are damaged. It has worked if the answer has TIER_STATE_OK. Safe to repeat. Errors: NOT_UPGRADED.
+	// whose objects the store lacks are damaged. It also ends a move of the store. It has worked if the answer has TIER_STATE_OK and
+	// no `problem`. Safe to repeat. Errors: NOT_UPGRADED.
 	AdoptTier(ctx context.Context, in *AdoptTierRequest, opts ...grpc.CallOption) (*AdoptTierResponse, error)
 	// Streams the state of the cluster, then each change. First come one or more `state` messages, all but the last with
 	// `more`; then one or more `change` messages for each change, and a heartbeat when nothing has changed for a while.
@@ -286,11 +288,13 @@ type ClusterServiceServer interface {
 	// Forces such a partition to go on with its best remaining replica, or empty. THIS MAY LOSE ACKNOWLEDGED RECORDS. The silent
 	// nodes MUST NOT be running. If they come back, they delete their replicas of it. No offset is used twice: readers get
 	// CORRUPT_DATA for a range after the kept records, or OFFSET_OUT_OF_RANGE if none are kept. Answers when the decision is
-	// durable; a leader follows within seconds. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
+	// durable; a leader follows within seconds. A tiered partition also keeps its uploaded records, and gets a leader only when its
+	// node has read the store. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
 	RecoverPartition(context.Context, *RecoverPartitionRequest) (*RecoverPartitionResponse, error)
 	// Makes the answering node's --tier the store of this cluster alone, which then uploads and deletes there. NO OTHER CLUSTER MAY
 	// STILL USE ITS OBJECTS. It ends TIER_STATE_COPY, and TIER_STATE_OTHER_STORE once no node has the former store any more. Records
-	// whose objects the store lacks are damaged. It has worked if the answer has TIER_STATE_OK. Safe to repeat. Errors: NOT_UPGRADED.
+	// whose objects the store lacks are damaged. It also ends a move of the store. It has worked if the answer has TIER_STATE_OK and
+	// no `problem`. Safe to repeat. Errors: NOT_UPGRADED.
 	AdoptTier(context.Context, *AdoptTierRequest) (*AdoptTierResponse, error)
 	// Streams the state of the cluster, then each change. First come one or more `state` messages, all but the last with
 	// `more`; then one or more `change` messages for each change, and a heartbeat when nothing has changed for a while.

@@ -247,7 +247,7 @@ const (
 	ErrorReason_ERROR_REASON_UNKNOWN_SCHEDULE ErrorReason = 97
 	// A job with this unique key waits or runs. AddJob reports that in its response instead.
 	ErrorReason_ERROR_REASON_DUPLICATE_JOB ErrorReason = 98
-	// The records are in the store of tiered topics, and the partition's leader cannot read from it now. They are not lost.
+	// The records are in the store of tiered topics, and the partition's leader cannot read from it now, or a moved store lacks them.
 	ErrorReason_ERROR_REASON_TIER_UNAVAILABLE ErrorReason = 99
 	// A topic cannot become tiered, because a node has no --tier.
 	ErrorReason_ERROR_REASON_TIER_DISABLED ErrorReason = 100

@@ -171,7 +171,7 @@ type ProduceRequest struct {
 	// Makes a repeat harmless. Needs `partition`, and acks other than ACKS_NONE.
 	Session *ProducerSession `protobuf:"bytes,6,opt,name=session,proto3" json:"session,omitempty"`
 	// Append only if the first record gets this offset, otherwise fail with EXPECTED_OFFSET_MISMATCH.
-	// Needs `partition`.
+	// Needs `partition`. With a session or an idempotency key, that refusal is final for the same append with the same offset.
 	ExpectedOffset *int64 `protobuf:"varint,7,opt,name=expected_offset,json=expectedOffset,proto3,oneof" json:"expected_offset,omitempty"`
 	// Id that the topic must have, from an earlier answer: if it was deleted and created again, the call fails with
 	// TOPIC_REPLACED. Absent: whichever topic has the name now.

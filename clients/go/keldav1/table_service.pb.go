@@ -567,8 +567,8 @@ type PutKeyRequest struct {
 	Headers []*Header `protobuf:"bytes,4,rep,name=headers,proto3" json:"headers,omitempty"`
 	// The leader deletes the key so long after the append, unless it has changed. It exists until that tombstone is committed. Above 0.
 	TtlMs *int64 `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
-	// If this does not hold, the call writes nothing and fails with REVISION_MISMATCH. An earlier attempt that got no response,
-	// also one between nodes, may still arrive, and is stored if if_absent or if_present holds by then.
+	// If this does not hold, the call writes nothing and fails with REVISION_MISMATCH. With a writer or an idempotency key, that is
+	// final: no other attempt of the same write is stored, even if the condition holds by then. A new try needs a new sequence or key.
 	//
 	// Types that are valid to be assigned to Condition:
 	//
@@ -1557,7 +1557,13 @@ type CompactTopicRequest struct {
 	// Topic.
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// See TableService.
-	TopicId       *uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	TopicId *uint64 `protobuf:"varint,2,opt,name=topic_id,json=topicId,proto3,oneof" json:"topic_id,omitempty"`
+	// Turn lost and damaged records into holes, for good. Each key then has the value of its newest remaining record, which may be an
+	// older one, or is absent. The pass copies the whole log, but compacts only as far as any other would.
+	//
+	// A partition that ends with such records first gets a tombstone for an unused key, with the header `kelda-accepted-loss`.
+	// During an upgrade from a release without this field, old nodes ignore it, and new ones fail with UNIMPLEMENTED.
+	AcceptLoss    bool `protobuf:"varint,3,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1604,6 +1610,13 @@ func (x *CompactTopicRequest) GetTopicId() uint64 {
 		return *x.TopicId
 	}
 	return 0
+}
+
+func (x *CompactTopicRequest) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
+	}
+	return false
 }
 
 // The leaders have the request.
@@ -1800,7 +1813,7 @@ type TablePartition struct {
 	IndexBytes int64 `protobuf:"varint,12,opt,name=index_bytes,json=indexBytes,proto3" json:"index_bytes,omitempty"`
 	// Records from before the key index whose key belongs to another partition. The calls about keys do not see them.
 	MisplacedRecords int64 `protobuf:"varint,13,opt,name=misplaced_records,json=misplacedRecords,proto3" json:"misplaced_records,omitempty"`
-	// Records are damaged on all replicas, so a key may have an older value than was written.
+	// Records are lost, or damaged on all replicas. See CompactTopicRequest.accept_loss.
 	HasLostRecords bool `protobuf:"varint,14,opt,name=has_lost_records,json=hasLostRecords,proto3" json:"has_lost_records,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -2065,10 +2078,12 @@ const file_kelda_v1_table_service_proto_rawDesc = "" +
 	"\acurrent\x18\x02 \x01(\bR\acurrent\x12!\n" +
 	"\fresume_token\x18\x03 \x01(\tR\vresumeToken\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12%\n" +
-	"\x0eschema_version\x18\x05 \x01(\x05R\rschemaVersion\"X\n" +
+	"\x0eschema_version\x18\x05 \x01(\x05R\rschemaVersion\"y\n" +
 	"\x13CompactTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
-	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
+	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x88\x01\x01\x12\x1f\n" +
+	"\vaccept_loss\x18\x03 \x01(\bR\n" +
+	"acceptLossB\v\n" +
 	"\t_topic_id\"k\n" +
 	"\x14CompactTopicResponse\x128\n" +
 	"\n" +

@@ -41,6 +41,9 @@ const (
 // A key is absent if that record is a tombstone, or if retention has deleted it.
 //
 // GetKey, PutKey and DeleteKey are linearizable. A topic_id means the same as in TopicService.
+//
+// Lost or damaged records may have changed any key of their partition that was not written since. Reads of such keys and conditions
+// on them fail with CORRUPT_DATA, as do lists, until CompactTopic accepts the loss.
 type TableServiceClient interface {
 	// Returns the newest record of a key, or KEY_NOT_FOUND.
 	GetKey(ctx context.Context, in *GetKeyRequest, opts ...grpc.CallOption) (*GetKeyResponse, error)
@@ -67,7 +70,7 @@ type TableServiceClient interface {
 	WatchKeys(ctx context.Context, in *WatchKeysRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchKeysResponse], error)
 	// Asks for a pass of compaction over the present records of all partitions, and does not wait for it. Call DescribeTable until no
 	// partition is compacting. A new leader continues a pass, but may forget a request that was still waiting for its turn.
-	// COMPACTION_DISABLED without TopicConfig.compact.
+	// COMPACTION_DISABLED without TopicConfig.compact, unless it accepts a loss in a topic with a key index.
 	CompactTopic(ctx context.Context, in *CompactTopicRequest, opts ...grpc.CallOption) (*CompactTopicResponse, error)
 	// Returns the state of compaction and of the key index, from the leaders of all partitions. It works for any topic with records.
 	DescribeTable(ctx context.Context, in *DescribeTableRequest, opts ...grpc.CallOption) (*DescribeTableResponse, error)
@@ -191,6 +194,9 @@ func (c *tableServiceClient) DescribeTable(ctx context.Context, in *DescribeTabl
 // A key is absent if that record is a tombstone, or if retention has deleted it.
 //
 // GetKey, PutKey and DeleteKey are linearizable. A topic_id means the same as in TopicService.
+//
+// Lost or damaged records may have changed any key of their partition that was not written since. Reads of such keys and conditions
+// on them fail with CORRUPT_DATA, as do lists, until CompactTopic accepts the loss.
 type TableServiceServer interface {
 	// Returns the newest record of a key, or KEY_NOT_FOUND.
 	GetKey(context.Context, *GetKeyRequest) (*GetKeyResponse, error)
@@ -217,7 +223,7 @@ type TableServiceServer interface {
 	WatchKeys(*WatchKeysRequest, grpc.ServerStreamingServer[WatchKeysResponse]) error
 	// Asks for a pass of compaction over the present records of all partitions, and does not wait for it. Call DescribeTable until no
 	// partition is compacting. A new leader continues a pass, but may forget a request that was still waiting for its turn.
-	// COMPACTION_DISABLED without TopicConfig.compact.
+	// COMPACTION_DISABLED without TopicConfig.compact, unless it accepts a loss in a topic with a key index.
 	CompactTopic(context.Context, *CompactTopicRequest) (*CompactTopicResponse, error)
 	// Returns the state of compaction and of the key index, from the leaders of all partitions. It works for any topic with records.
 	DescribeTable(context.Context, *DescribeTableRequest) (*DescribeTableResponse, error)

@@ -451,8 +451,8 @@ type TopicConfig struct {
 	// With `tiered`: uploaded records that are older than this leave the disks. They leave earlier if a disk is short of space, or
 	// the partition moves. At least 1, or -1 for no limit. Default 3,600,000 (1 hour).
 	LocalRetentionMs *int64 `protobuf:"varint,13,opt,name=local_retention_ms,json=localRetentionMs,proto3,oneof" json:"local_retention_ms,omitempty"`
-	// With `tiered`: the oldest uploaded records leave the disks while a replica has more bytes than this. At least 1.
-	// Default -1: no limit.
+	// With `tiered`: the oldest uploaded records leave the disks, in whole segments, while a replica has more bytes than this.
+	// At least 1. Default -1: no limit.
 	LocalRetentionBytes *int64 `protobuf:"varint,14,opt,name=local_retention_bytes,json=localRetentionBytes,proto3,oneof" json:"local_retention_bytes,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache

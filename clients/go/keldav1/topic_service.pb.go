@@ -1248,7 +1248,9 @@ type VerifyTierResponse struct {
 	// The records whose objects it lacks, or has in another size, in ascending order.
 	Missing []*MissingRecords `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
 	// Where to continue. Absent: there are no further objects.
-	NextOffset    *int64 `protobuf:"varint,4,opt,name=next_offset,json=nextOffset,proto3,oneof" json:"next_offset,omitempty"`
+	NextOffset *int64 `protobuf:"varint,4,opt,name=next_offset,json=nextOffset,proto3,oneof" json:"next_offset,omitempty"`
+	// Whether the store has moved since the last AdoptTier. The former one may then have the missing objects.
+	IsMoving      bool `protobuf:"varint,5,opt,name=is_moving,json=isMoving,proto3" json:"is_moving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1309,6 +1311,13 @@ func (x *VerifyTierResponse) GetNextOffset() int64 {
 		return *x.NextOffset
 	}
 	return 0
+}
+
+func (x *VerifyTierResponse) GetIsMoving() bool {
+	if x != nil {
+		return x.IsMoving
+	}
+	return false
 }
 
 // Consecutive records whose objects are missing.
@@ -1457,13 +1466,14 @@ const file_kelda_v1_topic_service_proto_rawDesc = "" +
 	"\tpartition\x18\x02 \x01(\x05R\tpartition\x12!\n" +
 	"\fstart_offset\x18\x03 \x01(\x03R\vstartOffset\x12\x1e\n" +
 	"\btopic_id\x18\x04 \x01(\x04H\x00R\atopicId\x88\x01\x01B\v\n" +
-	"\t_topic_id\"\xca\x01\n" +
+	"\t_topic_id\"\xe7\x01\n" +
 	"\x12VerifyTierResponse\x12#\n" +
 	"\rsegment_count\x18\x01 \x01(\x03R\fsegmentCount\x12%\n" +
 	"\x0erepaired_count\x18\x02 \x01(\x03R\rrepairedCount\x122\n" +
 	"\amissing\x18\x03 \x03(\v2\x18.kelda.v1.MissingRecordsR\amissing\x12$\n" +
 	"\vnext_offset\x18\x04 \x01(\x03H\x00R\n" +
-	"nextOffset\x88\x01\x01B\x0e\n" +
+	"nextOffset\x88\x01\x01\x12\x1b\n" +
+	"\tis_moving\x18\x05 \x01(\bR\bisMovingB\x0e\n" +
 	"\f_next_offset\"R\n" +
 	"\x0eMissingRecords\x12!\n" +
 	"\fstart_offset\x18\x01 \x01(\x03R\vstartOffset\x12\x1d\n" +

@@ -63,7 +63,7 @@ type TopicServiceClient interface {
 	// Deletes the oldest records of partitions. This cannot be undone.
 	DeleteRecords(ctx context.Context, in *DeleteRecordsRequest, opts ...grpc.CallOption) (*DeleteRecordsResponse, error)
 	// Compares the names and sizes of some uploaded objects of a partition with its leader's store. It uploads a missing segment
-	// again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; NOT_UPGRADED.
+	// again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; OVERLOADED; NOT_UPGRADED.
 	VerifyTier(ctx context.Context, in *VerifyTierRequest, opts ...grpc.CallOption) (*VerifyTierResponse, error)
 }
 
@@ -198,7 +198,7 @@ type TopicServiceServer interface {
 	// Deletes the oldest records of partitions. This cannot be undone.
 	DeleteRecords(context.Context, *DeleteRecordsRequest) (*DeleteRecordsResponse, error)
 	// Compares the names and sizes of some uploaded objects of a partition with its leader's store. It uploads a missing segment
-	// again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; NOT_UPGRADED.
+	// again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; OVERLOADED; NOT_UPGRADED.
 	VerifyTier(context.Context, *VerifyTierRequest) (*VerifyTierResponse, error)
 	mustEmbedUnimplementedTopicServiceServer()
 }

@@ -92,6 +92,7 @@ type TransactRequest struct {
 	// 2 minutes. In that time, a request of the same principal with this key changes nothing and gets the first response with
 	// duplicate = true. It MUST have the same items, or it fails with IDEMPOTENCY_KEY_REUSED. Only resume tokens may differ, and the
 	// times and trace headers of plain records. A repeat waits for an attempt that still runs. A refused call does not use up its key.
+	// But a failed condition is final: in that time, no attempt with this key and the same items commits.
 	IdempotencyKey string `protobuf:"bytes,5,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	// Locks the end of each partition that gets records until they are visible, so other writers wait. Ordered transactions that have
 	// a condition on all that they have read are strictly serializable. Keys of a topic with a key index are locked without this flag.

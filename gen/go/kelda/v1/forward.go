@@ -154,6 +154,16 @@ type AuthService_ExportAccessServer = stubs.AuthService_ExportAccessServer
 
 var AuthService_ServiceDesc = stubs.AuthService_ServiceDesc
 
+type TakeCutRequest = stubs.TakeCutRequest
+
+type TakeCutResponse = stubs.TakeCutResponse
+
+type CutPartition = stubs.CutPartition
+
+type HoldCutRequest = stubs.HoldCutRequest
+
+type HoldCutResponse = stubs.HoldCutResponse
+
 type ExportGroupRequest = stubs.ExportGroupRequest
 
 type ExportGroupResponse = stubs.ExportGroupResponse
@@ -185,6 +195,10 @@ type ReleaseTopicRequest = stubs.ReleaseTopicRequest
 type ReleaseTopicResponse = stubs.ReleaseTopicResponse
 
 var File_kelda_v1_backup_service_proto = stubs.File_kelda_v1_backup_service_proto
+
+const BackupService_TakeCut_FullMethodName = stubs.BackupService_TakeCut_FullMethodName
+
+const BackupService_HoldCut_FullMethodName = stubs.BackupService_HoldCut_FullMethodName
 
 const BackupService_ExportGroup_FullMethodName = stubs.BackupService_ExportGroup_FullMethodName
 

@@ -1558,8 +1558,8 @@ class DuplicateJobError(KeldaError):
 class TierUnavailableError(KeldaError):
     """TIER_UNAVAILABLE.
 
-    The records are in the store of tiered topics, and the partition's leader cannot read from it now.
-    They are not lost.
+    The records are in the store of tiered topics, and the partition's leader cannot read from it now,
+    or a moved store lacks them.
 
     Advice: retry; kelda doctor shows an operator the cause.
 

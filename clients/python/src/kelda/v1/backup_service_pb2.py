@@ -29,7 +29,7 @@ from kelda.v1 import schema_pb2 as kelda_dot_v1_dot_schema__pb2
 from kelda.v1 import topic_pb2 as kelda_dot_v1_dot_topic__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dkelda/v1/backup_service.proto\x12\x08kelda.v1\x1a\x14kelda/v1/group.proto\x1a\x1bkelda/v1/group_export.proto\x1a\x15kelda/v1/record.proto\x1a\x15kelda/v1/schema.proto\x1a\x14kelda/v1/topic.proto\"#\n\x12\x45xportGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\":\n\x13\x45xportGroupResponse\x12#\n\x04page\x18\x01 \x01(\x0b\x32\x15.kelda.v1.GroupExport\"\xa6\x01\n\x13\x42\x65ginRestoreRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x1f\n\x06source\x18\x02 \x01(\x0b\x32\x0f.kelda.v1.Topic\x12\x1a\n\x12replication_factor\x18\x03 \x01(\x05\x12\x12\n\nrestore_id\x18\x04 \x01(\x06\x12\x30\n\x0fschema_versions\x18\x05 \x03(\x0b\x32\x17.kelda.v1.SchemaVersion\"6\n\x14\x42\x65ginRestoreResponse\x12\x1e\n\x05topic\x18\x01 \x01(\x0b\x32\x0f.kelda.v1.Topic\"\xbe\x01\n\x15RestoreRecordsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x11\n\tpartition\x18\x03 \x01(\x05\x12\x18\n\x10log_start_offset\x18\x04 \x01(\x03\x12(\n\x07\x62\x61tches\x18\x05 \x03(\x0b\x32\x17.kelda.v1.RestoredBatch\x12\x12\n\nno_records\x18\x06 \x01(\x08\x12\x19\n\x11tombstone_horizon\x18\x07 \x01(\x03\"j\n\rRestoredBatch\x12\'\n\x06stored\x18\x01 \x01(\x0b\x32\x15.kelda.v1.StoredBatchH\x00\x12%\n\x04lost\x18\x02 \x01(\x0b\x32\x15.kelda.v1.OffsetRangeH\x00\x42\t\n\x07\x63ontent\",\n\x16RestoreRecordsResponse\x12\x12\n\nend_offset\x18\x01 \x01(\x03\"w\n\x12ImportGroupRequest\x12#\n\x04page\x18\x01 \x01(\x0b\x32\x15.kelda.v1.GroupExport\x12\x12\n\nrestore_id\x18\x02 \x01(\x06\x12\x14\n\x0crenamed_from\x18\x03 \x01(\t\x12\x12\n\nrenamed_to\x18\x04 \x01(\t\".\n\x13ImportGroupResponse\x12\x17\n\x0fpartition_count\x18\x01 \x01(\x05\"L\n\x14\x46inishRestoreRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x13\n\x0b\x65nd_offsets\x18\x03 \x03(\x03\"\x17\n\x15\x46inishRestoreResponse\"H\n\x13ReleaseTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"(\n\x14ReleaseTopicResponse\x12\x10\n\x08released\x18\x01 \x01(\x08\x32\xee\x03\n\rBackupService\x12L\n\x0b\x45xportGroup\x12\x1c.kelda.v1.ExportGroupRequest\x1a\x1d.kelda.v1.ExportGroupResponse0\x01\x12M\n\x0c\x42\x65ginRestore\x12\x1d.kelda.v1.BeginRestoreRequest\x1a\x1e.kelda.v1.BeginRestoreResponse\x12S\n\x0eRestoreRecords\x12\x1f.kelda.v1.RestoreRecordsRequest\x1a .kelda.v1.RestoreRecordsResponse\x12J\n\x0bImportGroup\x12\x1c.kelda.v1.ImportGroupRequest\x1a\x1d.kelda.v1.ImportGroupResponse\x12P\n\rFinishRestore\x12\x1e.kelda.v1.FinishRestoreRequest\x1a\x1f.kelda.v1.FinishRestoreResponse\x12M\n\x0cReleaseTopic\x12\x1d.kelda.v1.ReleaseTopicRequest\x1a\x1e.kelda.v1.ReleaseTopicResponseBd\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dkelda/v1/backup_service.proto\x12\x08kelda.v1\x1a\x14kelda/v1/group.proto\x1a\x1bkelda/v1/group_export.proto\x1a\x15kelda/v1/record.proto\x1a\x15kelda/v1/schema.proto\x1a\x14kelda/v1/topic.proto\" \n\x0eTakeCutRequest\x12\x0e\n\x06topics\x18\x01 \x03(\t\"M\n\x0fTakeCutResponse\x12\x0e\n\x06\x63ut_id\x18\x01 \x01(\x06\x12*\n\npartitions\x18\x02 \x03(\x0b\x32\x16.kelda.v1.CutPartition\"a\n\x0c\x43utPartition\x12\x10\n\x08topic_id\x18\x01 \x01(\x04\x12\x11\n\tpartition\x18\x02 \x01(\x05\x12\x18\n\x10log_start_offset\x18\x03 \x01(\x03\x12\x12\n\nend_offset\x18\x04 \x01(\x03\"a\n\x0eHoldCutRequest\x12\x0e\n\x06\x63ut_id\x18\x01 \x01(\x06\x12*\n\npartitions\x18\x02 \x03(\x0b\x32\x16.kelda.v1.CutPartition\x12\x13\n\x0bkeep_groups\x18\x03 \x01(\x08\"\x11\n\x0fHoldCutResponse\"3\n\x12\x45xportGroupRequest\x12\r\n\x05group\x18\x01 \x01(\t\x12\x0e\n\x06\x63ut_id\x18\x02 \x01(\x06\":\n\x13\x45xportGroupResponse\x12#\n\x04page\x18\x01 \x01(\x0b\x32\x15.kelda.v1.GroupExport\"\xa6\x01\n\x13\x42\x65ginRestoreRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x1f\n\x06source\x18\x02 \x01(\x0b\x32\x0f.kelda.v1.Topic\x12\x1a\n\x12replication_factor\x18\x03 \x01(\x05\x12\x12\n\nrestore_id\x18\x04 \x01(\x06\x12\x30\n\x0fschema_versions\x18\x05 \x03(\x0b\x32\x17.kelda.v1.SchemaVersion\"6\n\x14\x42\x65ginRestoreResponse\x12\x1e\n\x05topic\x18\x01 \x01(\x0b\x32\x0f.kelda.v1.Topic\"\xbe\x01\n\x15RestoreRecordsRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x11\n\tpartition\x18\x03 \x01(\x05\x12\x18\n\x10log_start_offset\x18\x04 \x01(\x03\x12(\n\x07\x62\x61tches\x18\x05 \x03(\x0b\x32\x17.kelda.v1.RestoredBatch\x12\x12\n\nno_records\x18\x06 \x01(\x08\x12\x19\n\x11tombstone_horizon\x18\x07 \x01(\x03\"j\n\rRestoredBatch\x12\'\n\x06stored\x18\x01 \x01(\x0b\x32\x15.kelda.v1.StoredBatchH\x00\x12%\n\x04lost\x18\x02 \x01(\x0b\x32\x15.kelda.v1.OffsetRangeH\x00\x42\t\n\x07\x63ontent\",\n\x16RestoreRecordsResponse\x12\x12\n\nend_offset\x18\x01 \x01(\x03\"w\n\x12ImportGroupRequest\x12#\n\x04page\x18\x01 \x01(\x0b\x32\x15.kelda.v1.GroupExport\x12\x12\n\nrestore_id\x18\x02 \x01(\x06\x12\x14\n\x0crenamed_from\x18\x03 \x01(\t\x12\x12\n\nrenamed_to\x18\x04 \x01(\t\".\n\x13ImportGroupResponse\x12\x17\n\x0fpartition_count\x18\x01 \x01(\x05\"L\n\x14\x46inishRestoreRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x04\x12\x13\n\x0b\x65nd_offsets\x18\x03 \x03(\x03\"\x17\n\x15\x46inishRestoreResponse\"H\n\x13ReleaseTopicRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x15\n\x08topic_id\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_topic_id\"(\n\x14ReleaseTopicResponse\x12\x10\n\x08released\x18\x01 \x01(\x08\x32\xee\x04\n\rBackupService\x12>\n\x07TakeCut\x12\x18.kelda.v1.TakeCutRequest\x1a\x19.kelda.v1.TakeCutResponse\x12>\n\x07HoldCut\x12\x18.kelda.v1.HoldCutRequest\x1a\x19.kelda.v1.HoldCutResponse\x12L\n\x0b\x45xportGroup\x12\x1c.kelda.v1.ExportGroupRequest\x1a\x1d.kelda.v1.ExportGroupResponse0\x01\x12M\n\x0c\x42\x65ginRestore\x12\x1d.kelda.v1.BeginRestoreRequest\x1a\x1e.kelda.v1.BeginRestoreResponse\x12S\n\x0eRestoreRecords\x12\x1f.kelda.v1.RestoreRecordsRequest\x1a .kelda.v1.RestoreRecordsResponse\x12J\n\x0bImportGroup\x12\x1c.kelda.v1.ImportGroupRequest\x1a\x1d.kelda.v1.ImportGroupResponse\x12P\n\rFinishRestore\x12\x1e.kelda.v1.FinishRestoreRequest\x1a\x1f.kelda.v1.FinishRestoreResponse\x12M\n\x0cReleaseTopic\x12\x1d.kelda.v1.ReleaseTopicRequest\x1a\x1e.kelda.v1.ReleaseTopicResponseBd\n\x0bio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\x08Kelda.V1\xca\x02\x08Kelda\\V1\xea\x02\tKelda::V1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,32 +37,42 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'kelda.v1.backup_service_pb2
 if not _descriptor._USE_C_DESCRIPTORS:
   _globals['DESCRIPTOR']._loaded_options = None
   _globals['DESCRIPTOR']._serialized_options = b'\n\013io.kelda.v1P\001Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\252\002\010Kelda.V1\312\002\010Kelda\\V1\352\002\tKelda::V1'
-  _globals['_EXPORTGROUPREQUEST']._serialized_start=162
-  _globals['_EXPORTGROUPREQUEST']._serialized_end=197
-  _globals['_EXPORTGROUPRESPONSE']._serialized_start=199
-  _globals['_EXPORTGROUPRESPONSE']._serialized_end=257
-  _globals['_BEGINRESTOREREQUEST']._serialized_start=260
-  _globals['_BEGINRESTOREREQUEST']._serialized_end=426
-  _globals['_BEGINRESTORERESPONSE']._serialized_start=428
-  _globals['_BEGINRESTORERESPONSE']._serialized_end=482
-  _globals['_RESTORERECORDSREQUEST']._serialized_start=485
-  _globals['_RESTORERECORDSREQUEST']._serialized_end=675
-  _globals['_RESTOREDBATCH']._serialized_start=677
-  _globals['_RESTOREDBATCH']._serialized_end=783
-  _globals['_RESTORERECORDSRESPONSE']._serialized_start=785
-  _globals['_RESTORERECORDSRESPONSE']._serialized_end=829
-  _globals['_IMPORTGROUPREQUEST']._serialized_start=831
-  _globals['_IMPORTGROUPREQUEST']._serialized_end=950
-  _globals['_IMPORTGROUPRESPONSE']._serialized_start=952
-  _globals['_IMPORTGROUPRESPONSE']._serialized_end=998
-  _globals['_FINISHRESTOREREQUEST']._serialized_start=1000
-  _globals['_FINISHRESTOREREQUEST']._serialized_end=1076
-  _globals['_FINISHRESTORERESPONSE']._serialized_start=1078
-  _globals['_FINISHRESTORERESPONSE']._serialized_end=1101
-  _globals['_RELEASETOPICREQUEST']._serialized_start=1103
-  _globals['_RELEASETOPICREQUEST']._serialized_end=1175
-  _globals['_RELEASETOPICRESPONSE']._serialized_start=1177
-  _globals['_RELEASETOPICRESPONSE']._serialized_end=1217
-  _globals['_BACKUPSERVICE']._serialized_start=1220
-  _globals['_BACKUPSERVICE']._serialized_end=1714
+  _globals['_TAKECUTREQUEST']._serialized_start=162
+  _globals['_TAKECUTREQUEST']._serialized_end=194
+  _globals['_TAKECUTRESPONSE']._serialized_start=196
+  _globals['_TAKECUTRESPONSE']._serialized_end=273
+  _globals['_CUTPARTITION']._serialized_start=275
+  _globals['_CUTPARTITION']._serialized_end=372
+  _globals['_HOLDCUTREQUEST']._serialized_start=374
+  _globals['_HOLDCUTREQUEST']._serialized_end=471
+  _globals['_HOLDCUTRESPONSE']._serialized_start=473
+  _globals['_HOLDCUTRESPONSE']._serialized_end=490
+  _globals['_EXPORTGROUPREQUEST']._serialized_start=492
+  _globals['_EXPORTGROUPREQUEST']._serialized_end=543
+  _globals['_EXPORTGROUPRESPONSE']._serialized_start=545
+  _globals['_EXPORTGROUPRESPONSE']._serialized_end=603
+  _globals['_BEGINRESTOREREQUEST']._serialized_start=606
+  _globals['_BEGINRESTOREREQUEST']._serialized_end=772
+  _globals['_BEGINRESTORERESPONSE']._serialized_start=774
+  _globals['_BEGINRESTORERESPONSE']._serialized_end=828
+  _globals['_RESTORERECORDSREQUEST']._serialized_start=831
+  _globals['_RESTORERECORDSREQUEST']._serialized_end=1021
+  _globals['_RESTOREDBATCH']._serialized_start=1023
+  _globals['_RESTOREDBATCH']._serialized_end=1129
+  _globals['_RESTORERECORDSRESPONSE']._serialized_start=1131
+  _globals['_RESTORERECORDSRESPONSE']._serialized_end=1175
+  _globals['_IMPORTGROUPREQUEST']._serialized_start=1177
+  _globals['_IMPORTGROUPREQUEST']._serialized_end=1296
+  _globals['_IMPORTGROUPRESPONSE']._serialized_start=1298
+  _globals['_IMPORTGROUPRESPONSE']._serialized_end=1344
+  _globals['_FINISHRESTOREREQUEST']._serialized_start=1346
+  _globals['_FINISHRESTOREREQUEST']._serialized_end=1422
+  _globals['_FINISHRESTORERESPONSE']._serialized_start=1424
+  _globals['_FINISHRESTORERESPONSE']._serialized_end=1447
+  _globals['_RELEASETOPICREQUEST']._serialized_start=1449
+  _globals['_RELEASETOPICREQUEST']._serialized_end=1521
+  _globals['_RELEASETOPICRESPONSE']._serialized_start=1523
+  _globals['_RELEASETOPICRESPONSE']._serialized_end=1563
+  _globals['_BACKUPSERVICE']._serialized_start=1566
+  _globals['_BACKUPSERVICE']._serialized_end=2188
 # @@protoc_insertion_point(module_scope)

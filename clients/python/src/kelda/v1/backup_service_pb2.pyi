@@ -24,22 +24,163 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
+class TakeCutRequest(_message.Message):
+    """Asks for a cut."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPICS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Only these topics, as far as they exist, and all dead-letter topics. None: all topics."""
+
+    def __init__(
+        self,
+        *,
+        topics: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["topics", b"topics"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TakeCutRequest: _TypeAlias = TakeCutRequest  # noqa: Y015
+
+@_typing.final
+class TakeCutResponse(_message.Message):
+    """The cut."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CUT_ID_FIELD_NUMBER: _builtins.int
+    PARTITIONS_FIELD_NUMBER: _builtins.int
+    cut_id: _builtins.int
+    """Its id. 0: the cluster has never had a transaction, so no cut was taken."""
+    @_builtins.property
+    def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___CutPartition]:
+        """All partitions of the topics that are open to clients. Those of one topic are in ascending order."""
+
+    def __init__(
+        self,
+        *,
+        cut_id: _builtins.int = ...,
+        partitions: _abc.Iterable[Global___CutPartition] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cut_id", b"cut_id", "partitions", b"partitions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TakeCutResponse: _TypeAlias = TakeCutResponse  # noqa: Y015
+
+@_typing.final
+class CutPartition(_message.Message):
+    """The offsets of a partition in a cut."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOPIC_ID_FIELD_NUMBER: _builtins.int
+    PARTITION_FIELD_NUMBER: _builtins.int
+    LOG_START_OFFSET_FIELD_NUMBER: _builtins.int
+    END_OFFSET_FIELD_NUMBER: _builtins.int
+    topic_id: _builtins.int
+    """Id of the topic."""
+    partition: _builtins.int
+    """Partition."""
+    log_start_offset: _builtins.int
+    """Oldest offset."""
+    end_offset: _builtins.int
+    """Offset after the newest record."""
+    def __init__(
+        self,
+        *,
+        topic_id: _builtins.int = ...,
+        partition: _builtins.int = ...,
+        log_start_offset: _builtins.int = ...,
+        end_offset: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["end_offset", b"end_offset", "log_start_offset", b"log_start_offset", "partition", b"partition", "topic_id", b"topic_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CutPartition: _TypeAlias = CutPartition  # noqa: Y015
+
+@_typing.final
+class HoldCutRequest(_message.Message):
+    """Names the parts of a cut that the caller has yet to copy."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CUT_ID_FIELD_NUMBER: _builtins.int
+    PARTITIONS_FIELD_NUMBER: _builtins.int
+    KEEP_GROUPS_FIELD_NUMBER: _builtins.int
+    cut_id: _builtins.int
+    """From TakeCut."""
+    keep_groups: _builtins.bool
+    """Whether the states of the consumer groups are kept."""
+    @_builtins.property
+    def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___CutPartition]:
+        """As TakeCut returned them. Only those of topics with compact or keep_until_settled count."""
+
+    def __init__(
+        self,
+        *,
+        cut_id: _builtins.int = ...,
+        partitions: _abc.Iterable[Global___CutPartition] | None = ...,
+        keep_groups: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cut_id", b"cut_id", "keep_groups", b"keep_groups", "partitions", b"partitions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HoldCutRequest: _TypeAlias = HoldCutRequest  # noqa: Y015
+
+@_typing.final
+class HoldCutResponse(_message.Message):
+    """The nodes that could be reached hold the cut."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HoldCutResponse: _TypeAlias = HoldCutResponse  # noqa: Y015
+
+@_typing.final
 class ExportGroupRequest(_message.Message):
     """Asks for the state of a consumer group."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     GROUP_FIELD_NUMBER: _builtins.int
+    CUT_ID_FIELD_NUMBER: _builtins.int
     group: _builtins.str
     """Name."""
+    cut_id: _builtins.int
+    """Its state in this cut; 0: its state now. INVALID_FIELD if the coordinator does not hold the cut, as after a change of its
+    leader: take a new one.
+    """
     def __init__(
         self,
         *,
         group: _builtins.str = ...,
+        cut_id: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["group", b"group"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cut_id", b"cut_id", "group", b"group"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -29,8 +29,9 @@ class BackupServiceStub:
     """The calls that a backup program needs beside those of the other services. Any node takes any call, and each is safe to repeat.
     They are refused during a rolling upgrade from a version without them.
 
-    A backup exports the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In
-    this order, nothing refers to a record that the backup lacks.
+    A backup takes a cut, exports the consumer groups of that cut, and copies the records up to its ends. Without a cut, it exports
+    the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In this order, nothing
+    refers to a record that the backup lacks.
 
     A restore takes these steps, each for all its topics or consumer groups before the next:
 
@@ -45,6 +46,16 @@ class BackupServiceStub:
         Args:
             channel: A grpc.Channel.
         """
+        self.TakeCut = channel.unary_unary(
+                '/kelda.v1.BackupService/TakeCut',
+                request_serializer=kelda_dot_v1_dot_backup__service__pb2.TakeCutRequest.SerializeToString,
+                response_deserializer=kelda_dot_v1_dot_backup__service__pb2.TakeCutResponse.FromString,
+                _registered_method=True)
+        self.HoldCut = channel.unary_unary(
+                '/kelda.v1.BackupService/HoldCut',
+                request_serializer=kelda_dot_v1_dot_backup__service__pb2.HoldCutRequest.SerializeToString,
+                response_deserializer=kelda_dot_v1_dot_backup__service__pb2.HoldCutResponse.FromString,
+                _registered_method=True)
         self.ExportGroup = channel.unary_stream(
                 '/kelda.v1.BackupService/ExportGroup',
                 request_serializer=kelda_dot_v1_dot_backup__service__pb2.ExportGroupRequest.SerializeToString,
@@ -81,8 +92,9 @@ class BackupServiceServicer:
     """The calls that a backup program needs beside those of the other services. Any node takes any call, and each is safe to repeat.
     They are refused during a rolling upgrade from a version without them.
 
-    A backup exports the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In
-    this order, nothing refers to a record that the backup lacks.
+    A backup takes a cut, exports the consumer groups of that cut, and copies the records up to its ends. Without a cut, it exports
+    the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In this order, nothing
+    refers to a record that the backup lacks.
 
     A restore takes these steps, each for all its topics or consumer groups before the next:
 
@@ -90,6 +102,28 @@ class BackupServiceServicer:
 
     To give it up, delete its topics.
     """
+
+    def TakeCut(self, request, context):
+        """Takes a *cut*: ends of partitions and states of consumer groups that have each transaction whole or not at all. It delays
+        commits of transactions by at most 250 ms, and all callers together for at most a quarter of the time. Other writes go on.
+        OVERLOADED: the transactions did not come to rest in that time. NO_LEADER: a partition, coordinator or home did not answer.
+        UNIMPLEMENTED while the cluster has a node of release 0.4. The cut is held for 15 seconds.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def HoldCut(self, request, context):
+        """Holds the named parts of a cut for the next 30 seconds, and releases the others. Call it every few seconds.
+
+        Compaction does not pass a held end, and reports COMPACTION_HOLD_CONSUMER_GROUP. A topic with keep_until_settled keeps its
+        records from a held start on. A hold is not stored, and gives way to a disk at its floor, to a backlog at three quarters of
+        retention_bytes, and to a ninth cut. So the caller MUST take a new cut if such a topic has lost records, or if it gets a
+        sparse batch with offsets from the end on.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
 
     def ExportGroup(self, request, context):
         """Streams the committed state of a consumer group as of one instant, in one page or more. The export is whole only if the stream
@@ -147,6 +181,16 @@ class BackupServiceServicer:
 
 def add_BackupServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
+            'TakeCut': grpc.unary_unary_rpc_method_handler(
+                    servicer.TakeCut,
+                    request_deserializer=kelda_dot_v1_dot_backup__service__pb2.TakeCutRequest.FromString,
+                    response_serializer=kelda_dot_v1_dot_backup__service__pb2.TakeCutResponse.SerializeToString,
+            ),
+            'HoldCut': grpc.unary_unary_rpc_method_handler(
+                    servicer.HoldCut,
+                    request_deserializer=kelda_dot_v1_dot_backup__service__pb2.HoldCutRequest.FromString,
+                    response_serializer=kelda_dot_v1_dot_backup__service__pb2.HoldCutResponse.SerializeToString,
+            ),
             'ExportGroup': grpc.unary_stream_rpc_method_handler(
                     servicer.ExportGroup,
                     request_deserializer=kelda_dot_v1_dot_backup__service__pb2.ExportGroupRequest.FromString,
@@ -189,8 +233,9 @@ class BackupService:
     """The calls that a backup program needs beside those of the other services. Any node takes any call, and each is safe to repeat.
     They are refused during a rolling upgrade from a version without them.
 
-    A backup exports the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In
-    this order, nothing refers to a record that the backup lacks.
+    A backup takes a cut, exports the consumer groups of that cut, and copies the records up to its ends. Without a cut, it exports
+    the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In this order, nothing
+    refers to a record that the backup lacks.
 
     A restore takes these steps, each for all its topics or consumer groups before the next:
 
@@ -198,6 +243,60 @@ class BackupService:
 
     To give it up, delete its topics.
     """
+
+    @staticmethod
+    def TakeCut(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kelda.v1.BackupService/TakeCut',
+            kelda_dot_v1_dot_backup__service__pb2.TakeCutRequest.SerializeToString,
+            kelda_dot_v1_dot_backup__service__pb2.TakeCutResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def HoldCut(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/kelda.v1.BackupService/HoldCut',
+            kelda_dot_v1_dot_backup__service__pb2.HoldCutRequest.SerializeToString,
+            kelda_dot_v1_dot_backup__service__pb2.HoldCutResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
 
     @staticmethod
     def ExportGroup(request,

@@ -30,8 +30,9 @@ class BackupServiceStub:
     """The calls that a backup program needs beside those of the other services. Any node takes any call, and each is safe to repeat.
     They are refused during a rolling upgrade from a version without them.
 
-    A backup exports the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In
-    this order, nothing refers to a record that the backup lacks.
+    A backup takes a cut, exports the consumer groups of that cut, and copies the records up to its ends. Without a cut, it exports
+    the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In this order, nothing
+    refers to a record that the backup lacks.
 
     A restore takes these steps, each for all its topics or consumer groups before the next:
 
@@ -44,6 +45,20 @@ class BackupServiceStub:
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
     @_typing.overload
     def __new__(cls, channel: _aio.Channel) -> BackupServiceAsyncStub: ...
+    TakeCut: _grpc.UnaryUnaryMultiCallable[_backup_service_pb2.TakeCutRequest, _backup_service_pb2.TakeCutResponse]
+    """Takes a *cut*: ends of partitions and states of consumer groups that have each transaction whole or not at all. It delays
+    commits of transactions by at most 250 ms, and all callers together for at most a quarter of the time. Other writes go on.
+    OVERLOADED: the transactions did not come to rest in that time. NO_LEADER: a partition, coordinator or home did not answer.
+    UNIMPLEMENTED while the cluster has a node of release 0.4. The cut is held for 15 seconds.
+    """
+    HoldCut: _grpc.UnaryUnaryMultiCallable[_backup_service_pb2.HoldCutRequest, _backup_service_pb2.HoldCutResponse]
+    """Holds the named parts of a cut for the next 30 seconds, and releases the others. Call it every few seconds.
+
+    Compaction does not pass a held end, and reports COMPACTION_HOLD_CONSUMER_GROUP. A topic with keep_until_settled keeps its
+    records from a held start on. A hold is not stored, and gives way to a disk at its floor, to a backlog at three quarters of
+    retention_bytes, and to a ninth cut. So the caller MUST take a new cut if such a topic has lost records, or if it gets a
+    sparse batch with offsets from the end on.
+    """
     ExportGroup: _grpc.UnaryStreamMultiCallable[_backup_service_pb2.ExportGroupRequest, _backup_service_pb2.ExportGroupResponse]
     """Streams the committed state of a consumer group as of one instant, in one page or more. The export is whole only if the stream
     ends with OK. It does not disturb the members.
@@ -77,8 +92,9 @@ class BackupServiceAsyncStub(BackupServiceStub):
     """The calls that a backup program needs beside those of the other services. Any node takes any call, and each is safe to repeat.
     They are refused during a rolling upgrade from a version without them.
 
-    A backup exports the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In
-    this order, nothing refers to a record that the backup lacks.
+    A backup takes a cut, exports the consumer groups of that cut, and copies the records up to its ends. Without a cut, it exports
+    the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In this order, nothing
+    refers to a record that the backup lacks.
 
     A restore takes these steps, each for all its topics or consumer groups before the next:
 
@@ -88,6 +104,20 @@ class BackupServiceAsyncStub(BackupServiceStub):
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
+    TakeCut: _aio.UnaryUnaryMultiCallable[_backup_service_pb2.TakeCutRequest, _backup_service_pb2.TakeCutResponse]  # type: ignore[assignment]
+    """Takes a *cut*: ends of partitions and states of consumer groups that have each transaction whole or not at all. It delays
+    commits of transactions by at most 250 ms, and all callers together for at most a quarter of the time. Other writes go on.
+    OVERLOADED: the transactions did not come to rest in that time. NO_LEADER: a partition, coordinator or home did not answer.
+    UNIMPLEMENTED while the cluster has a node of release 0.4. The cut is held for 15 seconds.
+    """
+    HoldCut: _aio.UnaryUnaryMultiCallable[_backup_service_pb2.HoldCutRequest, _backup_service_pb2.HoldCutResponse]  # type: ignore[assignment]
+    """Holds the named parts of a cut for the next 30 seconds, and releases the others. Call it every few seconds.
+
+    Compaction does not pass a held end, and reports COMPACTION_HOLD_CONSUMER_GROUP. A topic with keep_until_settled keeps its
+    records from a held start on. A hold is not stored, and gives way to a disk at its floor, to a backlog at three quarters of
+    retention_bytes, and to a ninth cut. So the caller MUST take a new cut if such a topic has lost records, or if it gets a
+    sparse batch with offsets from the end on.
+    """
     ExportGroup: _aio.UnaryStreamMultiCallable[_backup_service_pb2.ExportGroupRequest, _backup_service_pb2.ExportGroupResponse]  # type: ignore[assignment]
     """Streams the committed state of a consumer group as of one instant, in one page or more. The export is whole only if the stream
     ends with OK. It does not disturb the members.
@@ -120,8 +150,9 @@ class BackupServiceServicer(metaclass=_abc_1.ABCMeta):
     """The calls that a backup program needs beside those of the other services. Any node takes any call, and each is safe to repeat.
     They are refused during a rolling upgrade from a version without them.
 
-    A backup exports the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In
-    this order, nothing refers to a record that the backup lacks.
+    A backup takes a cut, exports the consumer groups of that cut, and copies the records up to its ends. Without a cut, it exports
+    the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In this order, nothing
+    refers to a record that the backup lacks.
 
     A restore takes these steps, each for all its topics or consumer groups before the next:
 
@@ -129,6 +160,32 @@ class BackupServiceServicer(metaclass=_abc_1.ABCMeta):
 
     To give it up, delete its topics.
     """
+
+    @_abc_1.abstractmethod
+    def TakeCut(
+        self,
+        request: _backup_service_pb2.TakeCutRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_backup_service_pb2.TakeCutResponse, _abc.Awaitable[_backup_service_pb2.TakeCutResponse]]:
+        """Takes a *cut*: ends of partitions and states of consumer groups that have each transaction whole or not at all. It delays
+        commits of transactions by at most 250 ms, and all callers together for at most a quarter of the time. Other writes go on.
+        OVERLOADED: the transactions did not come to rest in that time. NO_LEADER: a partition, coordinator or home did not answer.
+        UNIMPLEMENTED while the cluster has a node of release 0.4. The cut is held for 15 seconds.
+        """
+
+    @_abc_1.abstractmethod
+    def HoldCut(
+        self,
+        request: _backup_service_pb2.HoldCutRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_backup_service_pb2.HoldCutResponse, _abc.Awaitable[_backup_service_pb2.HoldCutResponse]]:
+        """Holds the named parts of a cut for the next 30 seconds, and releases the others. Call it every few seconds.
+
+        Compaction does not pass a held end, and reports COMPACTION_HOLD_CONSUMER_GROUP. A topic with keep_until_settled keeps its
+        records from a held start on. A hold is not stored, and gives way to a disk at its floor, to a backlog at three quarters of
+        retention_bytes, and to a ninth cut. So the caller MUST take a new cut if such a topic has lost records, or if it gets a
+        sparse batch with offsets from the end on.
+        """
 
     @_abc_1.abstractmethod
     def ExportGroup(

@@ -225,7 +225,7 @@ Global___GetStatusResponse: _TypeAlias = GetStatusResponse  # noqa: Y015
 
 @_typing.final
 class TierStatus(_message.Message):
-    """A node's view of the store of tiered topics. An idle node sends no requests there, so it may be old."""
+    """A node's view of the store of tiered topics. An idle node makes no checks, so it may be old."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -241,7 +241,7 @@ class TierStatus(_message.Message):
     location: _builtins.str
     """Its --tier."""
     problem: _builtins.str
-    """The fault and its remedy, for people. Empty with TIER_STATE_OK."""
+    """The fault and its remedy, for people. Empty with TIER_STATE_OK, unless a move of the store waits for AdoptTier."""
     check_time_ms: _builtins.int
     """Time of the last check, in milliseconds since the Unix epoch. 0: there was none."""
     upload_lag_ms: _builtins.int
@@ -279,12 +279,17 @@ class AdoptTierRequest(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    ALLOW_DIFFERENT_PATHS_FIELD_NUMBER: _builtins.int
+    allow_different_paths: _builtins.bool
+    """The caller's word that the nodes reach one store by different paths. Otherwise a move ends only once they all have the same."""
     def __init__(
         self,
+        *,
+        allow_different_paths: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_different_paths", b"allow_different_paths"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -915,11 +920,13 @@ class LostPartition(_message.Message):
     partition: _builtins.int
     """Partition."""
     survivor_id: _builtins.int
-    """Node with the best remaining replica. Absent: none is left, and everything in the partition is lost."""
+    """Node with the best remaining replica. Absent: none is left, and only uploaded records can be kept."""
     kept_end_offset: _builtins.int
-    """The records before this offset are kept; later ones may be lost. Absent without a survivor, and for `__groups`."""
+    """The records before this offset are kept, by the survivor or the tier; later ones may be lost. Absent if neither has any, and
+    for `__groups`.
+    """
     kept_append_time_ms: _builtins.int
-    """When the last of these records was appended, in milliseconds since the Unix epoch. Absent: there is none."""
+    """When the last of these records was appended, in milliseconds since the Unix epoch. Absent: there is none, or only the tier has it."""
     recovery_count: _builtins.int
     """Number of times that the partition was recovered before."""
     @_builtins.property
@@ -975,7 +982,7 @@ class RecoverPartitionRequest(_message.Message):
     partition: _builtins.int
     """Partition."""
     survivor_id: _builtins.int
-    """Node whose replica is kept. Absent: the partition starts empty."""
+    """Node whose replica is kept. Absent: the partition starts empty, or with its uploaded records."""
     recovery_count: _builtins.int
     """Number of earlier recoveries. If there have been more, the call succeeds and changes nothing."""
     def __init__(

@@ -72,12 +72,14 @@ class ClusterServiceStub:
     """Forces such a partition to go on with its best remaining replica, or empty. THIS MAY LOSE ACKNOWLEDGED RECORDS. The silent
     nodes MUST NOT be running. If they come back, they delete their replicas of it. No offset is used twice: readers get
     CORRUPT_DATA for a range after the kept records, or OFFSET_OUT_OF_RANGE if none are kept. Answers when the decision is
-    durable; a leader follows within seconds. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
+    durable; a leader follows within seconds. A tiered partition also keeps its uploaded records, and gets a leader only when its
+    node has read the store. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
     """
     AdoptTier: _grpc.UnaryUnaryMultiCallable[_cluster_service_pb2.AdoptTierRequest, _cluster_service_pb2.AdoptTierResponse]
     """Makes the answering node's --tier the store of this cluster alone, which then uploads and deletes there. NO OTHER CLUSTER MAY
     STILL USE ITS OBJECTS. It ends TIER_STATE_COPY, and TIER_STATE_OTHER_STORE once no node has the former store any more. Records
-    whose objects the store lacks are damaged. It has worked if the answer has TIER_STATE_OK. Safe to repeat. Errors: NOT_UPGRADED.
+    whose objects the store lacks are damaged. It also ends a move of the store. It has worked if the answer has TIER_STATE_OK and
+    no `problem`. Safe to repeat. Errors: NOT_UPGRADED.
     """
     WatchCluster: _grpc.UnaryStreamMultiCallable[_cluster_service_pb2.WatchClusterRequest, _cluster_service_pb2.WatchClusterResponse]
     """Streams the state of the cluster, then each change. First come one or more `state` messages, all but the last with
@@ -138,12 +140,14 @@ class ClusterServiceAsyncStub(ClusterServiceStub):
     """Forces such a partition to go on with its best remaining replica, or empty. THIS MAY LOSE ACKNOWLEDGED RECORDS. The silent
     nodes MUST NOT be running. If they come back, they delete their replicas of it. No offset is used twice: readers get
     CORRUPT_DATA for a range after the kept records, or OFFSET_OUT_OF_RANGE if none are kept. Answers when the decision is
-    durable; a leader follows within seconds. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
+    durable; a leader follows within seconds. A tiered partition also keeps its uploaded records, and gets a leader only when its
+    node has read the store. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
     """
     AdoptTier: _aio.UnaryUnaryMultiCallable[_cluster_service_pb2.AdoptTierRequest, _cluster_service_pb2.AdoptTierResponse]  # type: ignore[assignment]
     """Makes the answering node's --tier the store of this cluster alone, which then uploads and deletes there. NO OTHER CLUSTER MAY
     STILL USE ITS OBJECTS. It ends TIER_STATE_COPY, and TIER_STATE_OTHER_STORE once no node has the former store any more. Records
-    whose objects the store lacks are damaged. It has worked if the answer has TIER_STATE_OK. Safe to repeat. Errors: NOT_UPGRADED.
+    whose objects the store lacks are damaged. It also ends a move of the store. It has worked if the answer has TIER_STATE_OK and
+    no `problem`. Safe to repeat. Errors: NOT_UPGRADED.
     """
     WatchCluster: _aio.UnaryStreamMultiCallable[_cluster_service_pb2.WatchClusterRequest, _cluster_service_pb2.WatchClusterResponse]  # type: ignore[assignment]
     """Streams the state of the cluster, then each change. First come one or more `state` messages, all but the last with
@@ -255,7 +259,8 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
         """Forces such a partition to go on with its best remaining replica, or empty. THIS MAY LOSE ACKNOWLEDGED RECORDS. The silent
         nodes MUST NOT be running. If they come back, they delete their replicas of it. No offset is used twice: readers get
         CORRUPT_DATA for a range after the kept records, or OFFSET_OUT_OF_RANGE if none are kept. Answers when the decision is
-        durable; a leader follows within seconds. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
+        durable; a leader follows within seconds. A tiered partition also keeps its uploaded records, and gets a leader only when its
+        node has read the store. Safe to repeat. Errors: as ListLostPartitions; RECOVERY_OUTDATED.
         """
 
     @_abc_1.abstractmethod
@@ -266,7 +271,8 @@ class ClusterServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_cluster_service_pb2.AdoptTierResponse, _abc.Awaitable[_cluster_service_pb2.AdoptTierResponse]]:
         """Makes the answering node's --tier the store of this cluster alone, which then uploads and deletes there. NO OTHER CLUSTER MAY
         STILL USE ITS OBJECTS. It ends TIER_STATE_COPY, and TIER_STATE_OTHER_STORE once no node has the former store any more. Records
-        whose objects the store lacks are damaged. It has worked if the answer has TIER_STATE_OK. Safe to repeat. Errors: NOT_UPGRADED.
+        whose objects the store lacks are damaged. It also ends a move of the store. It has worked if the answer has TIER_STATE_OK and
+        no `problem`. Safe to repeat. Errors: NOT_UPGRADED.
         """
 
     @_abc_1.abstractmethod

@@ -71,7 +71,8 @@ class DeadLetter(_message.Message):
     Key, value, timestamp and headers are unchanged. Headers with the fields below follow, as text: kelda-dlq-reason, -detail,
     -attempts, -topic, -partition, -offset, -due-time-ms and -dead-time-ms. If they do not fit into the record, they stand in
     an empty record just before it, which also has the header kelda-dlq-detached: the decimal CRC-32C of the encoded record.
-    The reason is a name such as LEASE_EXPIRED. Records without these headers are neither listed nor redriven.
+    The reason is a name such as LEASE_EXPIRED. Records without these headers are neither listed nor redriven. A ttl_ms becomes the
+    header kelda-dlq-ttl-ms before the others, and a redrive starts it again.
     """
 
     DESCRIPTOR: _descriptor.Descriptor

@@ -251,7 +251,7 @@ class _ErrorReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ErrorReas
     ERROR_REASON_DUPLICATE_JOB: _ErrorReason.ValueType  # 98
     """A job with this unique key waits or runs. AddJob reports that in its response instead."""
     ERROR_REASON_TIER_UNAVAILABLE: _ErrorReason.ValueType  # 99
-    """The records are in the store of tiered topics, and the partition's leader cannot read from it now. They are not lost."""
+    """The records are in the store of tiered topics, and the partition's leader cannot read from it now, or a moved store lacks them."""
     ERROR_REASON_TIER_DISABLED: _ErrorReason.ValueType  # 100
     """A topic cannot become tiered, because a node has no --tier."""
     ERROR_REASON_INTERNAL: _ErrorReason.ValueType  # 42
@@ -494,7 +494,7 @@ ERROR_REASON_UNKNOWN_SCHEDULE: ErrorReason.ValueType  # 97
 ERROR_REASON_DUPLICATE_JOB: ErrorReason.ValueType  # 98
 """A job with this unique key waits or runs. AddJob reports that in its response instead."""
 ERROR_REASON_TIER_UNAVAILABLE: ErrorReason.ValueType  # 99
-"""The records are in the store of tiered topics, and the partition's leader cannot read from it now. They are not lost."""
+"""The records are in the store of tiered topics, and the partition's leader cannot read from it now, or a moved store lacks them."""
 ERROR_REASON_TIER_DISABLED: ErrorReason.ValueType  # 100
 """A topic cannot become tiered, because a node has no --tier."""
 ERROR_REASON_INTERNAL: ErrorReason.ValueType  # 42

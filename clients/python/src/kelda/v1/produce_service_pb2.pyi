@@ -124,7 +124,7 @@ class ProduceRequest(_message.Message):
     """What to wait for."""
     expected_offset: _builtins.int
     """Append only if the first record gets this offset, otherwise fail with EXPECTED_OFFSET_MISMATCH.
-    Needs `partition`.
+    Needs `partition`. With a session or an idempotency key, that refusal is final for the same append with the same offset.
     """
     topic_id: _builtins.int
     """Id that the topic must have, from an earlier answer: if it was deleted and created again, the call fails with

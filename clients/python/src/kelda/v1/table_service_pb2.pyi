@@ -789,19 +789,28 @@ class CompactTopicRequest(_message.Message):
 
     TOPIC_FIELD_NUMBER: _builtins.int
     TOPIC_ID_FIELD_NUMBER: _builtins.int
+    ACCEPT_LOSS_FIELD_NUMBER: _builtins.int
     topic: _builtins.str
     """Topic."""
     topic_id: _builtins.int
     """See TableService."""
+    accept_loss: _builtins.bool
+    """Turn lost and damaged records into holes, for good. Each key then has the value of its newest remaining record, which may be an
+    older one, or is absent. The pass copies the whole log, but compacts only as far as any other would.
+
+    A partition that ends with such records first gets a tombstone for an unused key, with the header `kelda-accepted-loss`.
+    During an upgrade from a release without this field, old nodes ignore it, and new ones fail with UNIMPLEMENTED.
+    """
     def __init__(
         self,
         *,
         topic: _builtins.str = ...,
         topic_id: _builtins.int | None = ...,
+        accept_loss: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "topic_id", b"topic_id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id", "accept_loss", b"accept_loss", "topic", b"topic", "topic_id", b"topic_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__topic_id: _TypeAlias = _typing.Literal["topic_id"]  # noqa: Y015
     _WhichOneofArgType__topic_id: _TypeAlias = _typing.Literal["_topic_id", b"_topic_id"]  # noqa: Y015
@@ -940,7 +949,7 @@ class TablePartition(_message.Message):
     misplaced_records: _builtins.int
     """Records from before the key index whose key belongs to another partition. The calls about keys do not see them."""
     has_lost_records: _builtins.bool
-    """Records are damaged on all replicas, so a key may have an older value than was written."""
+    """Records are lost, or damaged on all replicas. See CompactTopicRequest.accept_loss."""
     def __init__(
         self,
         *,

@@ -33,6 +33,9 @@ class TableServiceStub:
     A key is absent if that record is a tombstone, or if retention has deleted it.
 
     GetKey, PutKey and DeleteKey are linearizable. A topic_id means the same as in TopicService.
+
+    Lost or damaged records may have changed any key of their partition that was not written since. Reads of such keys and conditions
+    on them fail with CORRUPT_DATA, as do lists, until CompactTopic accepts the loss.
     """
 
     def __init__(self, channel):
@@ -96,6 +99,9 @@ class TableServiceServicer:
     A key is absent if that record is a tombstone, or if retention has deleted it.
 
     GetKey, PutKey and DeleteKey are linearizable. A topic_id means the same as in TopicService.
+
+    Lost or damaged records may have changed any key of their partition that was not written since. Reads of such keys and conditions
+    on them fail with CORRUPT_DATA, as do lists, until CompactTopic accepts the loss.
     """
 
     def GetKey(self, request, context):
@@ -159,7 +165,7 @@ class TableServiceServicer:
     def CompactTopic(self, request, context):
         """Asks for a pass of compaction over the present records of all partitions, and does not wait for it. Call DescribeTable until no
         partition is compacting. A new leader continues a pass, but may forget a request that was still waiting for its turn.
-        COMPACTION_DISABLED without TopicConfig.compact.
+        COMPACTION_DISABLED without TopicConfig.compact, unless it accepts a loss in a topic with a key index.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -236,6 +242,9 @@ class TableService:
     A key is absent if that record is a tombstone, or if retention has deleted it.
 
     GetKey, PutKey and DeleteKey are linearizable. A topic_id means the same as in TopicService.
+
+    Lost or damaged records may have changed any key of their partition that was not written since. Reads of such keys and conditions
+    on them fail with CORRUPT_DATA, as do lists, until CompactTopic accepts the loss.
     """
 
     @staticmethod

@@ -34,6 +34,9 @@ class TableServiceStub:
     A key is absent if that record is a tombstone, or if retention has deleted it.
 
     GetKey, PutKey and DeleteKey are linearizable. A topic_id means the same as in TopicService.
+
+    Lost or damaged records may have changed any key of their partition that was not written since. Reads of such keys and conditions
+    on them fail with CORRUPT_DATA, as do lists, until CompactTopic accepts the loss.
     """
 
     @_typing.overload
@@ -70,7 +73,7 @@ class TableServiceStub:
     CompactTopic: _grpc.UnaryUnaryMultiCallable[_table_service_pb2.CompactTopicRequest, _table_service_pb2.CompactTopicResponse]
     """Asks for a pass of compaction over the present records of all partitions, and does not wait for it. Call DescribeTable until no
     partition is compacting. A new leader continues a pass, but may forget a request that was still waiting for its turn.
-    COMPACTION_DISABLED without TopicConfig.compact.
+    COMPACTION_DISABLED without TopicConfig.compact, unless it accepts a loss in a topic with a key index.
     """
     DescribeTable: _grpc.UnaryUnaryMultiCallable[_table_service_pb2.DescribeTableRequest, _table_service_pb2.DescribeTableResponse]
     """Returns the state of compaction and of the key index, from the leaders of all partitions. It works for any topic with records."""
@@ -84,6 +87,9 @@ class TableServiceAsyncStub(TableServiceStub):
     A key is absent if that record is a tombstone, or if retention has deleted it.
 
     GetKey, PutKey and DeleteKey are linearizable. A topic_id means the same as in TopicService.
+
+    Lost or damaged records may have changed any key of their partition that was not written since. Reads of such keys and conditions
+    on them fail with CORRUPT_DATA, as do lists, until CompactTopic accepts the loss.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -117,7 +123,7 @@ class TableServiceAsyncStub(TableServiceStub):
     CompactTopic: _aio.UnaryUnaryMultiCallable[_table_service_pb2.CompactTopicRequest, _table_service_pb2.CompactTopicResponse]  # type: ignore[assignment]
     """Asks for a pass of compaction over the present records of all partitions, and does not wait for it. Call DescribeTable until no
     partition is compacting. A new leader continues a pass, but may forget a request that was still waiting for its turn.
-    COMPACTION_DISABLED without TopicConfig.compact.
+    COMPACTION_DISABLED without TopicConfig.compact, unless it accepts a loss in a topic with a key index.
     """
     DescribeTable: _aio.UnaryUnaryMultiCallable[_table_service_pb2.DescribeTableRequest, _table_service_pb2.DescribeTableResponse]  # type: ignore[assignment]
     """Returns the state of compaction and of the key index, from the leaders of all partitions. It works for any topic with records."""
@@ -130,6 +136,9 @@ class TableServiceServicer(metaclass=_abc_1.ABCMeta):
     A key is absent if that record is a tombstone, or if retention has deleted it.
 
     GetKey, PutKey and DeleteKey are linearizable. A topic_id means the same as in TopicService.
+
+    Lost or damaged records may have changed any key of their partition that was not written since. Reads of such keys and conditions
+    on them fail with CORRUPT_DATA, as do lists, until CompactTopic accepts the loss.
     """
 
     @_abc_1.abstractmethod
@@ -209,7 +218,7 @@ class TableServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_table_service_pb2.CompactTopicResponse, _abc.Awaitable[_table_service_pb2.CompactTopicResponse]]:
         """Asks for a pass of compaction over the present records of all partitions, and does not wait for it. Call DescribeTable until no
         partition is compacting. A new leader continues a pass, but may forget a request that was still waiting for its turn.
-        COMPACTION_DISABLED without TopicConfig.compact.
+        COMPACTION_DISABLED without TopicConfig.compact, unless it accepts a loss in a topic with a key index.
         """
 
     @_abc_1.abstractmethod

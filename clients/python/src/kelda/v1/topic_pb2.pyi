@@ -297,8 +297,8 @@ class TopicConfig(_message.Message):
     the partition moves. At least 1, or -1 for no limit. Default 3,600,000 (1 hour).
     """
     local_retention_bytes: _builtins.int
-    """With `tiered`: the oldest uploaded records leave the disks while a replica has more bytes than this. At least 1.
-    Default -1: no limit.
+    """With `tiered`: the oldest uploaded records leave the disks, in whole segments, while a replica has more bytes than this.
+    At least 1. Default -1: no limit.
     """
     def __init__(
         self,

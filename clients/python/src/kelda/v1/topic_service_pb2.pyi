@@ -637,12 +637,15 @@ class VerifyTierResponse(_message.Message):
     REPAIRED_COUNT_FIELD_NUMBER: _builtins.int
     MISSING_FIELD_NUMBER: _builtins.int
     NEXT_OFFSET_FIELD_NUMBER: _builtins.int
+    IS_MOVING_FIELD_NUMBER: _builtins.int
     segment_count: _builtins.int
     """Segments that it has now."""
     repaired_count: _builtins.int
     """Those of them that this call has uploaded again."""
     next_offset: _builtins.int
     """Where to continue. Absent: there are no further objects."""
+    is_moving: _builtins.bool
+    """Whether the store has moved since the last AdoptTier. The former one may then have the missing objects."""
     @_builtins.property
     def missing(self) -> _containers.RepeatedCompositeFieldContainer[Global___MissingRecords]:
         """The records whose objects it lacks, or has in another size, in ascending order."""
@@ -654,10 +657,11 @@ class VerifyTierResponse(_message.Message):
         repaired_count: _builtins.int = ...,
         missing: _abc.Iterable[Global___MissingRecords] | None = ...,
         next_offset: _builtins.int | None = ...,
+        is_moving: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_next_offset", b"_next_offset", "next_offset", b"next_offset"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_next_offset", b"_next_offset", "missing", b"missing", "next_offset", b"next_offset", "repaired_count", b"repaired_count", "segment_count", b"segment_count"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_next_offset", b"_next_offset", "is_moving", b"is_moving", "missing", b"missing", "next_offset", b"next_offset", "repaired_count", b"repaired_count", "segment_count", b"segment_count"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__next_offset: _TypeAlias = _typing.Literal["next_offset"]  # noqa: Y015
     _WhichOneofArgType__next_offset: _TypeAlias = _typing.Literal["_next_offset", b"_next_offset"]  # noqa: Y015

@@ -157,7 +157,7 @@ class TopicServiceServicer:
 
     def VerifyTier(self, request, context):
         """Compares the names and sizes of some uploaded objects of a partition with its leader's store. It uploads a missing segment
-        again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; NOT_UPGRADED.
+        again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; OVERLOADED; NOT_UPGRADED.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

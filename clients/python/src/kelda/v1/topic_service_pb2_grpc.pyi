@@ -67,7 +67,7 @@ class TopicServiceStub:
     """Deletes the oldest records of partitions. This cannot be undone."""
     VerifyTier: _grpc.UnaryUnaryMultiCallable[_topic_service_pb2.VerifyTierRequest, _topic_service_pb2.VerifyTierResponse]
     """Compares the names and sizes of some uploaded objects of a partition with its leader's store. It uploads a missing segment
-    again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; NOT_UPGRADED.
+    again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; OVERLOADED; NOT_UPGRADED.
     """
 
 @_typing.type_check_only
@@ -109,7 +109,7 @@ class TopicServiceAsyncStub(TopicServiceStub):
     """Deletes the oldest records of partitions. This cannot be undone."""
     VerifyTier: _aio.UnaryUnaryMultiCallable[_topic_service_pb2.VerifyTierRequest, _topic_service_pb2.VerifyTierResponse]  # type: ignore[assignment]
     """Compares the names and sizes of some uploaded objects of a partition with its leader's store. It uploads a missing segment
-    again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; NOT_UPGRADED.
+    again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; OVERLOADED; NOT_UPGRADED.
     """
 
 class TopicServiceServicer(metaclass=_abc_1.ABCMeta):
@@ -202,7 +202,7 @@ class TopicServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_topic_service_pb2.VerifyTierResponse, _abc.Awaitable[_topic_service_pb2.VerifyTierResponse]]:
         """Compares the names and sizes of some uploaded objects of a partition with its leader's store. It uploads a missing segment
-        again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; NOT_UPGRADED.
+        again if the leader still has the records. Errors: UNKNOWN_PARTITION; TIER_UNAVAILABLE; OVERLOADED; NOT_UPGRADED.
         """
 
 def add_TopicServiceServicer_to_server(servicer: TopicServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -66,6 +66,7 @@ class TransactRequest(_message.Message):
     2 minutes. In that time, a request of the same principal with this key changes nothing and gets the first response with
     duplicate = true. It MUST have the same items, or it fails with IDEMPOTENCY_KEY_REUSED. Only resume tokens may differ, and the
     times and trace headers of plain records. A repeat waits for an attempt that still runs. A refused call does not use up its key.
+    But a failed condition is final: in that time, no attempt with this key and the same items commits.
     """
     ordered: _builtins.bool
     """Locks the end of each partition that gets records until they are visible, so other writers wait. Ordered transactions that have

@@ -20,7 +20,148 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/backup_service.proto.
  */
 export const file_kelda_v1_backup_service: GenFile = /*@__PURE__*/
-  fileDesc("Ch1rZWxkYS92MS9iYWNrdXBfc2VydmljZS5wcm90bxIIa2VsZGEudjEiIwoSRXhwb3J0R3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJIjoKE0V4cG9ydEdyb3VwUmVzcG9uc2USIwoEcGFnZRgBIAEoCzIVLmtlbGRhLnYxLkdyb3VwRXhwb3J0IqYBChNCZWdpblJlc3RvcmVSZXF1ZXN0EgwKBG5hbWUYASABKAkSHwoGc291cmNlGAIgASgLMg8ua2VsZGEudjEuVG9waWMSGgoScmVwbGljYXRpb25fZmFjdG9yGAMgASgFEhIKCnJlc3RvcmVfaWQYBCABKAYSMAoPc2NoZW1hX3ZlcnNpb25zGAUgAygLMhcua2VsZGEudjEuU2NoZW1hVmVyc2lvbiI2ChRCZWdpblJlc3RvcmVSZXNwb25zZRIeCgV0b3BpYxgBIAEoCzIPLmtlbGRhLnYxLlRvcGljIr4BChVSZXN0b3JlUmVjb3Jkc1JlcXVlc3QSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSEQoJcGFydGl0aW9uGAMgASgFEhgKEGxvZ19zdGFydF9vZmZzZXQYBCABKAMSKAoHYmF0Y2hlcxgFIAMoCzIXLmtlbGRhLnYxLlJlc3RvcmVkQmF0Y2gSEgoKbm9fcmVjb3JkcxgGIAEoCBIZChF0b21ic3RvbmVfaG9yaXpvbhgHIAEoAyJqCg1SZXN0b3JlZEJhdGNoEicKBnN0b3JlZBgBIAEoCzIVLmtlbGRhLnYxLlN0b3JlZEJhdGNoSAASJQoEbG9zdBgCIAEoCzIVLmtlbGRhLnYxLk9mZnNldFJhbmdlSABCCQoHY29udGVudCIsChZSZXN0b3JlUmVjb3Jkc1Jlc3BvbnNlEhIKCmVuZF9vZmZzZXQYASABKAMidwoSSW1wb3J0R3JvdXBSZXF1ZXN0EiMKBHBhZ2UYASABKAsyFS5rZWxkYS52MS5Hcm91cEV4cG9ydBISCgpyZXN0b3JlX2lkGAIgASgGEhQKDHJlbmFtZWRfZnJvbRgDIAEoCRISCgpyZW5hbWVkX3RvGAQgASgJIi4KE0ltcG9ydEdyb3VwUmVzcG9uc2USFwoPcGFydGl0aW9uX2NvdW50GAEgASgFIkwKFEZpbmlzaFJlc3RvcmVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhMKC2VuZF9vZmZzZXRzGAMgAygDIhcKFUZpbmlzaFJlc3RvcmVSZXNwb25zZSJIChNSZWxlYXNlVG9waWNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhUKCHRvcGljX2lkGAIgASgESACIAQFCCwoJX3RvcGljX2lkIigKFFJlbGVhc2VUb3BpY1Jlc3BvbnNlEhAKCHJlbGVhc2VkGAEgASgIMu4DCg1CYWNrdXBTZXJ2aWNlEkwKC0V4cG9ydEdyb3VwEhwua2VsZGEudjEuRXhwb3J0R3JvdXBSZXF1ZXN0Gh0ua2VsZGEudjEuRXhwb3J0R3JvdXBSZXNwb25zZTABEk0KDEJlZ2luUmVzdG9yZRIdLmtlbGRhLnYxLkJlZ2luUmVzdG9yZVJlcXVlc3QaHi5rZWxkYS52MS5CZWdpblJlc3RvcmVSZXNwb25zZRJTCg5SZXN0b3JlUmVjb3JkcxIfLmtlbGRhLnYxLlJlc3RvcmVSZWNvcmRzUmVxdWVzdBogLmtlbGRhLnYxLlJlc3RvcmVSZWNvcmRzUmVzcG9uc2USSgoLSW1wb3J0R3JvdXASHC5rZWxkYS52MS5JbXBvcnRHcm91cFJlcXVlc3QaHS5rZWxkYS52MS5JbXBvcnRHcm91cFJlc3BvbnNlElAKDUZpbmlzaFJlc3RvcmUSHi5rZWxkYS52MS5GaW5pc2hSZXN0b3JlUmVxdWVzdBofLmtlbGRhLnYxLkZpbmlzaFJlc3RvcmVSZXNwb25zZRJNCgxSZWxlYXNlVG9waWMSHS5rZWxkYS52MS5SZWxlYXNlVG9waWNSZXF1ZXN0Gh4ua2VsZGEudjEuUmVsZWFzZVRvcGljUmVzcG9uc2VCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_group, file_kelda_v1_group_export, file_kelda_v1_record, file_kelda_v1_schema, file_kelda_v1_topic]);
+  fileDesc("Ch1rZWxkYS92MS9iYWNrdXBfc2VydmljZS5wcm90bxIIa2VsZGEudjEiIAoOVGFrZUN1dFJlcXVlc3QSDgoGdG9waWNzGAEgAygJIk0KD1Rha2VDdXRSZXNwb25zZRIOCgZjdXRfaWQYASABKAYSKgoKcGFydGl0aW9ucxgCIAMoCzIWLmtlbGRhLnYxLkN1dFBhcnRpdGlvbiJhCgxDdXRQYXJ0aXRpb24SEAoIdG9waWNfaWQYASABKAQSEQoJcGFydGl0aW9uGAIgASgFEhgKEGxvZ19zdGFydF9vZmZzZXQYAyABKAMSEgoKZW5kX29mZnNldBgEIAEoAyJhCg5Ib2xkQ3V0UmVxdWVzdBIOCgZjdXRfaWQYASABKAYSKgoKcGFydGl0aW9ucxgCIAMoCzIWLmtlbGRhLnYxLkN1dFBhcnRpdGlvbhITCgtrZWVwX2dyb3VwcxgDIAEoCCIRCg9Ib2xkQ3V0UmVzcG9uc2UiMwoSRXhwb3J0R3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg4KBmN1dF9pZBgCIAEoBiI6ChNFeHBvcnRHcm91cFJlc3BvbnNlEiMKBHBhZ2UYASABKAsyFS5rZWxkYS52MS5Hcm91cEV4cG9ydCKmAQoTQmVnaW5SZXN0b3JlUmVxdWVzdBIMCgRuYW1lGAEgASgJEh8KBnNvdXJjZRgCIAEoCzIPLmtlbGRhLnYxLlRvcGljEhoKEnJlcGxpY2F0aW9uX2ZhY3RvchgDIAEoBRISCgpyZXN0b3JlX2lkGAQgASgGEjAKD3NjaGVtYV92ZXJzaW9ucxgFIAMoCzIXLmtlbGRhLnYxLlNjaGVtYVZlcnNpb24iNgoUQmVnaW5SZXN0b3JlUmVzcG9uc2USHgoFdG9waWMYASABKAsyDy5rZWxkYS52MS5Ub3BpYyK+AQoVUmVzdG9yZVJlY29yZHNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKCHRvcGljX2lkGAIgASgEEhEKCXBhcnRpdGlvbhgDIAEoBRIYChBsb2dfc3RhcnRfb2Zmc2V0GAQgASgDEigKB2JhdGNoZXMYBSADKAsyFy5rZWxkYS52MS5SZXN0b3JlZEJhdGNoEhIKCm5vX3JlY29yZHMYBiABKAgSGQoRdG9tYnN0b25lX2hvcml6b24YByABKAMiagoNUmVzdG9yZWRCYXRjaBInCgZzdG9yZWQYASABKAsyFS5rZWxkYS52MS5TdG9yZWRCYXRjaEgAEiUKBGxvc3QYAiABKAsyFS5rZWxkYS52MS5PZmZzZXRSYW5nZUgAQgkKB2NvbnRlbnQiLAoWUmVzdG9yZVJlY29yZHNSZXNwb25zZRISCgplbmRfb2Zmc2V0GAEgASgDIncKEkltcG9ydEdyb3VwUmVxdWVzdBIjCgRwYWdlGAEgASgLMhUua2VsZGEudjEuR3JvdXBFeHBvcnQSEgoKcmVzdG9yZV9pZBgCIAEoBhIUCgxyZW5hbWVkX2Zyb20YAyABKAkSEgoKcmVuYW1lZF90bxgEIAEoCSIuChNJbXBvcnRHcm91cFJlc3BvbnNlEhcKD3BhcnRpdGlvbl9jb3VudBgBIAEoBSJMChRGaW5pc2hSZXN0b3JlUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgh0b3BpY19pZBgCIAEoBBITCgtlbmRfb2Zmc2V0cxgDIAMoAyIXChVGaW5pc2hSZXN0b3JlUmVzcG9uc2UiSAoTUmVsZWFzZVRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIVCgh0b3BpY19pZBgCIAEoBEgAiAEBQgsKCV90b3BpY19pZCIoChRSZWxlYXNlVG9waWNSZXNwb25zZRIQCghyZWxlYXNlZBgBIAEoCDLuBAoNQmFja3VwU2VydmljZRI+CgdUYWtlQ3V0Ehgua2VsZGEudjEuVGFrZUN1dFJlcXVlc3QaGS5rZWxkYS52MS5UYWtlQ3V0UmVzcG9uc2USPgoHSG9sZEN1dBIYLmtlbGRhLnYxLkhvbGRDdXRSZXF1ZXN0Ghkua2VsZGEudjEuSG9sZEN1dFJlc3BvbnNlEkwKC0V4cG9ydEdyb3VwEhwua2VsZGEudjEuRXhwb3J0R3JvdXBSZXF1ZXN0Gh0ua2VsZGEudjEuRXhwb3J0R3JvdXBSZXNwb25zZTABEk0KDEJlZ2luUmVzdG9yZRIdLmtlbGRhLnYxLkJlZ2luUmVzdG9yZVJlcXVlc3QaHi5rZWxkYS52MS5CZWdpblJlc3RvcmVSZXNwb25zZRJTCg5SZXN0b3JlUmVjb3JkcxIfLmtlbGRhLnYxLlJlc3RvcmVSZWNvcmRzUmVxdWVzdBogLmtlbGRhLnYxLlJlc3RvcmVSZWNvcmRzUmVzcG9uc2USSgoLSW1wb3J0R3JvdXASHC5rZWxkYS52MS5JbXBvcnRHcm91cFJlcXVlc3QaHS5rZWxkYS52MS5JbXBvcnRHcm91cFJlc3BvbnNlElAKDUZpbmlzaFJlc3RvcmUSHi5rZWxkYS52MS5GaW5pc2hSZXN0b3JlUmVxdWVzdBofLmtlbGRhLnYxLkZpbmlzaFJlc3RvcmVSZXNwb25zZRJNCgxSZWxlYXNlVG9waWMSHS5rZWxkYS52MS5SZWxlYXNlVG9waWNSZXF1ZXN0Gh4ua2VsZGEudjEuUmVsZWFzZVRvcGljUmVzcG9uc2VCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_group, file_kelda_v1_group_export, file_kelda_v1_record, file_kelda_v1_schema, file_kelda_v1_topic]);
+
+/**
+ * Asks for a cut.
+ *
+ * @generated from message kelda.v1.TakeCutRequest
+ */
+export type TakeCutRequest = Message<"kelda.v1.TakeCutRequest"> & {
+  /**
+   * Only these topics, as far as they exist, and all dead-letter topics. None: all topics.
+   *
+   * @generated from field: repeated string topics = 1;
+   */
+  topics: string[];
+};
+
+/**
+ * Describes the message kelda.v1.TakeCutRequest.
+ * Use `create(TakeCutRequestSchema)` to create a new message.
+ */
+export const TakeCutRequestSchema: GenMessage<TakeCutRequest> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_backup_service, 0);
+
+/**
+ * The cut.
+ *
+ * @generated from message kelda.v1.TakeCutResponse
+ */
+export type TakeCutResponse = Message<"kelda.v1.TakeCutResponse"> & {
+  /**
+   * Its id. 0: the cluster has never had a transaction, so no cut was taken.
+   *
+   * @generated from field: fixed64 cut_id = 1;
+   */
+  cutId: bigint;
+
+  /**
+   * All partitions of the topics that are open to clients. Those of one topic are in ascending order.
+   *
+   * @generated from field: repeated kelda.v1.CutPartition partitions = 2;
+   */
+  partitions: CutPartition[];
+};
+
+/**
+ * Describes the message kelda.v1.TakeCutResponse.
+ * Use `create(TakeCutResponseSchema)` to create a new message.
+ */
+export const TakeCutResponseSchema: GenMessage<TakeCutResponse> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_backup_service, 1);
+
+/**
+ * The offsets of a partition in a cut.
+ *
+ * @generated from message kelda.v1.CutPartition
+ */
+export type CutPartition = Message<"kelda.v1.CutPartition"> & {
+  /**
+   * Id of the topic.
+   *
+   * @generated from field: uint64 topic_id = 1;
+   */
+  topicId: bigint;
+
+  /**
+   * Partition.
+   *
+   * @generated from field: int32 partition = 2;
+   */
+  partition: number;
+
+  /**
+   * Oldest offset.
+   *
+   * @generated from field: int64 log_start_offset = 3;
+   */
+  logStartOffset: bigint;
+
+  /**
+   * Offset after the newest record.
+   *
+   * @generated from field: int64 end_offset = 4;
+   */
+  endOffset: bigint;
+};
+
+/**
+ * Describes the message kelda.v1.CutPartition.
+ * Use `create(CutPartitionSchema)` to create a new message.
+ */
+export const CutPartitionSchema: GenMessage<CutPartition> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_backup_service, 2);
+
+/**
+ * Names the parts of a cut that the caller has yet to copy.
+ *
+ * @generated from message kelda.v1.HoldCutRequest
+ */
+export type HoldCutRequest = Message<"kelda.v1.HoldCutRequest"> & {
+  /**
+   * From TakeCut.
+   *
+   * @generated from field: fixed64 cut_id = 1;
+   */
+  cutId: bigint;
+
+  /**
+   * As TakeCut returned them. Only those of topics with compact or keep_until_settled count.
+   *
+   * @generated from field: repeated kelda.v1.CutPartition partitions = 2;
+   */
+  partitions: CutPartition[];
+
+  /**
+   * Whether the states of the consumer groups are kept.
+   *
+   * @generated from field: bool keep_groups = 3;
+   */
+  keepGroups: boolean;
+};
+
+/**
+ * Describes the message kelda.v1.HoldCutRequest.
+ * Use `create(HoldCutRequestSchema)` to create a new message.
+ */
+export const HoldCutRequestSchema: GenMessage<HoldCutRequest> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_backup_service, 3);
+
+/**
+ * The nodes that could be reached hold the cut.
+ *
+ * @generated from message kelda.v1.HoldCutResponse
+ */
+export type HoldCutResponse = Message<"kelda.v1.HoldCutResponse"> & {
+};
+
+/**
+ * Describes the message kelda.v1.HoldCutResponse.
+ * Use `create(HoldCutResponseSchema)` to create a new message.
+ */
+export const HoldCutResponseSchema: GenMessage<HoldCutResponse> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_backup_service, 4);
 
 /**
  * Asks for the state of a consumer group.
@@ -34,6 +175,14 @@ export type ExportGroupRequest = Message<"kelda.v1.ExportGroupRequest"> & {
    * @generated from field: string group = 1;
    */
   group: string;
+
+  /**
+   * Its state in this cut; 0: its state now. INVALID_FIELD if the coordinator does not hold the cut, as after a change of its
+   * leader: take a new one.
+   *
+   * @generated from field: fixed64 cut_id = 2;
+   */
+  cutId: bigint;
 };
 
 /**
@@ -41,7 +190,7 @@ export type ExportGroupRequest = Message<"kelda.v1.ExportGroupRequest"> & {
  * Use `create(ExportGroupRequestSchema)` to create a new message.
  */
 export const ExportGroupRequestSchema: GenMessage<ExportGroupRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_backup_service, 0);
+  messageDesc(file_kelda_v1_backup_service, 5);
 
 /**
  * A part of the state.
@@ -62,7 +211,7 @@ export type ExportGroupResponse = Message<"kelda.v1.ExportGroupResponse"> & {
  * Use `create(ExportGroupResponseSchema)` to create a new message.
  */
 export const ExportGroupResponseSchema: GenMessage<ExportGroupResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_backup_service, 1);
+  messageDesc(file_kelda_v1_backup_service, 6);
 
 /**
  * Asks for a topic to restore into.
@@ -112,7 +261,7 @@ export type BeginRestoreRequest = Message<"kelda.v1.BeginRestoreRequest"> & {
  * Use `create(BeginRestoreRequestSchema)` to create a new message.
  */
 export const BeginRestoreRequestSchema: GenMessage<BeginRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_backup_service, 2);
+  messageDesc(file_kelda_v1_backup_service, 7);
 
 /**
  * The topic exists.
@@ -133,7 +282,7 @@ export type BeginRestoreResponse = Message<"kelda.v1.BeginRestoreResponse"> & {
  * Use `create(BeginRestoreResponseSchema)` to create a new message.
  */
 export const BeginRestoreResponseSchema: GenMessage<BeginRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_backup_service, 3);
+  messageDesc(file_kelda_v1_backup_service, 8);
 
 /**
  * Asks for batches to be appended to a topic in RESTORE_STATE_RESTORING.
@@ -197,7 +346,7 @@ export type RestoreRecordsRequest = Message<"kelda.v1.RestoreRecordsRequest"> & 
  * Use `create(RestoreRecordsRequestSchema)` to create a new message.
  */
 export const RestoreRecordsRequestSchema: GenMessage<RestoreRecordsRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_backup_service, 4);
+  messageDesc(file_kelda_v1_backup_service, 9);
 
 /**
  * Consecutive offsets of a log.
@@ -234,7 +383,7 @@ export type RestoredBatch = Message<"kelda.v1.RestoredBatch"> & {
  * Use `create(RestoredBatchSchema)` to create a new message.
  */
 export const RestoredBatchSchema: GenMessage<RestoredBatch> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_backup_service, 5);
+  messageDesc(file_kelda_v1_backup_service, 10);
 
 /**
  * The batches are committed.
@@ -255,7 +404,7 @@ export type RestoreRecordsResponse = Message<"kelda.v1.RestoreRecordsResponse"> 
  * Use `create(RestoreRecordsResponseSchema)` to create a new message.
  */
 export const RestoreRecordsResponseSchema: GenMessage<RestoreRecordsResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_backup_service, 6);
+  messageDesc(file_kelda_v1_backup_service, 11);
 
 /**
  * Asks for a page to be imported.
@@ -297,7 +446,7 @@ export type ImportGroupRequest = Message<"kelda.v1.ImportGroupRequest"> & {
  * Use `create(ImportGroupRequestSchema)` to create a new message.
  */
 export const ImportGroupRequestSchema: GenMessage<ImportGroupRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_backup_service, 7);
+  messageDesc(file_kelda_v1_backup_service, 12);
 
 /**
  * The page is committed.
@@ -318,7 +467,7 @@ export type ImportGroupResponse = Message<"kelda.v1.ImportGroupResponse"> & {
  * Use `create(ImportGroupResponseSchema)` to create a new message.
  */
 export const ImportGroupResponseSchema: GenMessage<ImportGroupResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_backup_service, 8);
+  messageDesc(file_kelda_v1_backup_service, 13);
 
 /**
  * Asks for a restored topic to be opened.
@@ -353,7 +502,7 @@ export type FinishRestoreRequest = Message<"kelda.v1.FinishRestoreRequest"> & {
  * Use `create(FinishRestoreRequestSchema)` to create a new message.
  */
 export const FinishRestoreRequestSchema: GenMessage<FinishRestoreRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_backup_service, 9);
+  messageDesc(file_kelda_v1_backup_service, 14);
 
 /**
  * The topic is open.
@@ -368,7 +517,7 @@ export type FinishRestoreResponse = Message<"kelda.v1.FinishRestoreResponse"> & 
  * Use `create(FinishRestoreResponseSchema)` to create a new message.
  */
 export const FinishRestoreResponseSchema: GenMessage<FinishRestoreResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_backup_service, 10);
+  messageDesc(file_kelda_v1_backup_service, 15);
 
 /**
  * Asks for retention to apply again.
@@ -396,7 +545,7 @@ export type ReleaseTopicRequest = Message<"kelda.v1.ReleaseTopicRequest"> & {
  * Use `create(ReleaseTopicRequestSchema)` to create a new message.
  */
 export const ReleaseTopicRequestSchema: GenMessage<ReleaseTopicRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_backup_service, 11);
+  messageDesc(file_kelda_v1_backup_service, 16);
 
 /**
  * Retention applies.
@@ -417,14 +566,15 @@ export type ReleaseTopicResponse = Message<"kelda.v1.ReleaseTopicResponse"> & {
  * Use `create(ReleaseTopicResponseSchema)` to create a new message.
  */
 export const ReleaseTopicResponseSchema: GenMessage<ReleaseTopicResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_backup_service, 12);
+  messageDesc(file_kelda_v1_backup_service, 17);
 
 /**
  * The calls that a backup program needs beside those of the other services. Any node takes any call, and each is safe to repeat.
  * They are refused during a rolling upgrade from a version without them.
  *
- * A backup exports the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In
- * this order, nothing refers to a record that the backup lacks.
+ * A backup takes a cut, exports the consumer groups of that cut, and copies the records up to its ends. Without a cut, it exports
+ * the consumer groups, then finds the ends of the dead-letter topics, and then those of the other topics. In this order, nothing
+ * refers to a record that the backup lacks.
  *
  * A restore takes these steps, each for all its topics or consumer groups before the next:
  *
@@ -435,6 +585,34 @@ export const ReleaseTopicResponseSchema: GenMessage<ReleaseTopicResponse> = /*@_
  * @generated from service kelda.v1.BackupService
  */
 export const BackupService: GenService<{
+  /**
+   * Takes a *cut*: ends of partitions and states of consumer groups that have each transaction whole or not at all. It delays
+   * commits of transactions by at most 250 ms, and all callers together for at most a quarter of the time. Other writes go on.
+   * OVERLOADED: the transactions did not come to rest in that time. NO_LEADER: a partition, coordinator or home did not answer.
+   * UNIMPLEMENTED while the cluster has a node of release 0.4. The cut is held for 15 seconds.
+   *
+   * @generated from rpc kelda.v1.BackupService.TakeCut
+   */
+  takeCut: {
+    methodKind: "unary";
+    input: typeof TakeCutRequestSchema;
+    output: typeof TakeCutResponseSchema;
+  },
+  /**
+   * Holds the named parts of a cut for the next 30 seconds, and releases the others. Call it every few seconds.
+   *
+   * Compaction does not pass a held end, and reports COMPACTION_HOLD_CONSUMER_GROUP. A topic with keep_until_settled keeps its
+   * records from a held start on. A hold is not stored, and gives way to a disk at its floor, to a backlog at three quarters of
+   * retention_bytes, and to a ninth cut. So the caller MUST take a new cut if such a topic has lost records, or if it gets a
+   * sparse batch with offsets from the end on.
+   *
+   * @generated from rpc kelda.v1.BackupService.HoldCut
+   */
+  holdCut: {
+    methodKind: "unary";
+    input: typeof HoldCutRequestSchema;
+    output: typeof HoldCutResponseSchema;
+  },
   /**
    * Streams the committed state of a consumer group as of one instant, in one page or more. The export is whole only if the stream
    * ends with OK. It does not disturb the members.

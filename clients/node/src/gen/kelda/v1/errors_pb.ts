@@ -775,7 +775,7 @@ export enum ErrorReason {
   DUPLICATE_JOB = 98,
 
   /**
-   * The records are in the store of tiered topics, and the partition's leader cannot read from it now. They are not lost.
+   * The records are in the store of tiered topics, and the partition's leader cannot read from it now, or a moved store lacks them.
    *
    * @generated from enum value: ERROR_REASON_TIER_UNAVAILABLE = 99;
    */

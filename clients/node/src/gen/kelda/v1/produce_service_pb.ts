@@ -121,7 +121,7 @@ export type ProduceRequest = Message<"kelda.v1.ProduceRequest"> & {
 
   /**
    * Append only if the first record gets this offset, otherwise fail with EXPECTED_OFFSET_MISMATCH.
-   * Needs `partition`.
+   * Needs `partition`. With a session or an idempotency key, that refusal is final for the same append with the same offset.
    *
    * @generated from field: optional int64 expected_offset = 7;
    */

@@ -263,8 +263,8 @@ export type TopicConfig = Message<"kelda.v1.TopicConfig"> & {
   localRetentionMs?: bigint | undefined;
 
   /**
-   * With `tiered`: the oldest uploaded records leave the disks while a replica has more bytes than this. At least 1.
-   * Default -1: no limit.
+   * With `tiered`: the oldest uploaded records leave the disks, in whole segments, while a replica has more bytes than this.
+   * At least 1. Default -1: no limit.
    *
    * @generated from field: optional int64 local_retention_bytes = 14;
    */
