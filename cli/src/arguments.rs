@@ -111,7 +111,7 @@ enum Command {
     #[command(subcommand)]
     Quota(Quotas),
     Audit(Audit),
-    /// Back up a running cluster to a directory or an S3 bucket, and restore it
+    /// Back up a running cluster to a directory or a bucket, and restore it
     #[command(subcommand)]
     Backup(Backup),
     Top(Top),
