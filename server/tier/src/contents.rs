@@ -95,7 +95,8 @@ impl Contents {
     pub fn keep_one_history(&mut self, own_count: u32) -> usize {
         let mut rivals = 0;
         while let Some(count) = self.segments().map(|it| it.inherited_count()).max()
-            && count > self.newest(Kind::Start).unwrap_or(0).max(own_count)
+            && count != own_count
+            && !self.notes.contains_key(&(Kind::Start, count))
         {
             let (newest, older): (Vec<_>, Vec<_>) = self
                 .segments()
@@ -264,4 +265,36 @@ fn with_pages(
         }
     }
     [&paged, rest].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_that_never_owned_the_store_counts_only_if_it_has_uploaded_further() {
+        // The original has uploaded up to 100. A later owner proves nothing about the copy.
+        for (copy_end, owner, own_count, kept_end, rivals) in [
+            (60, 9, 0, 100, 1),
+            (60, 1, 0, 60, 0),
+            (60, 0, 1, 60, 0),
+            (120, 0, 0, 120, 1),
+        ] {
+            let mut contents = Contents::new("folder");
+            contents.notes.insert((Kind::Start, owner), 1);
+            for (start_offset, end_offset, count) in [(0, 50, 0), (50, 100, 0), (50, copy_end, 1)] {
+                let name = Name {
+                    is_page: false,
+                    start_offset,
+                    end_offset,
+                    generation: count << 32,
+                    crc32c: 0,
+                };
+                contents.objects.insert(name, 1);
+            }
+            assert_eq!(contents.keep_one_history(own_count), rivals);
+            let chosen = chain::choose(contents.segments().collect(), |_| false);
+            assert_eq!(chosen.last().unwrap().end_offset, kept_end);
+        }
+    }
 }

@@ -148,8 +148,13 @@ impl Catalog {
         }
         // Copies of this cluster may have used the next numbers. The clock is ahead of them.
         let by_clock = u32::try_from(time_ms / 1000).unwrap_or(0);
+        // A move continues the history, so the survivor of a forced recovery may take the objects from before it.
+        let ends_move =
+            self.tier.is_moving && adopt.marker == adopt.former_marker && !self.may_be_copy();
         self.change_tier(|tier| {
-            tier.inherited_count = tier.inherited_count.saturating_add(1).max(by_clock);
+            if !ends_move {
+                tier.inherited_count = tier.inherited_count.saturating_add(1).max(by_clock);
+            }
             (tier.marker, tier.is_moving) = (adopt.marker, false);
             if adopt.marker != adopt.former_marker {
                 forget_stores(tier);

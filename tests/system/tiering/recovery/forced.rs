@@ -121,11 +121,12 @@ async fn a_missing_first_object_is_no_trim() {
     cold(channel, 0, END).await;
     cluster[holders[0]].kill();
     let first = bucket.segments().into_iter().min().unwrap();
-    fs::remove_file(first).unwrap();
     lost(&cluster, other).await;
+    fs::remove_file(first).unwrap();
     let line = ["cluster", "recover-partitions", "--yes", "--timeout=30s"];
     let output = kelda(cluster[other].address(), &line).await;
     assert!(output.status.success(), "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stdout).contains("ALL records"));
     let gap = retried("a fetch ends", || fetch(channel, 0, 0)).await;
     let gap = damaged_range(&gap.unwrap_err());
     assert_eq!(gap.start, 0);

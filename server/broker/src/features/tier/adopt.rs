@@ -72,7 +72,7 @@ impl Tier {
             return Ok(());
         }
         Err(StoreError::Failed(format!(
-            "the --tier of {} differs from that of this node: finish the move, or add --allow-different-paths if both are one store",
+            "the --tier of {} differs from that of this node: finish the move, or add --allow-different-paths if both are one store or the other node is lost",
             names.join(", ")
         )))
     }

@@ -4,6 +4,8 @@
 
 use std::{
     collections::HashMap,
+    iter::once,
+    ops::Range,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -15,6 +17,7 @@ use kelda_machine::{
         Partition,
         tier::{is_page, page_of},
     },
+    recovery::GAP_RECORDS,
 };
 use kelda_tier::{
     Store, StoreError, chain,
@@ -99,7 +102,7 @@ impl Tier {
         Err(OpenError::Raft { group: id, detail })
     }
 
-    /// Where the records of a forced recovery would end, by the names of the objects. `None`: they add nothing.
+    /// The offset up to which a forced recovery would have all records, by the names of the objects. `None`: they add nothing.
     pub(crate) async fn recoverable_end(
         &self,
         (topic, number): (&Topic, PartitionNumber),
@@ -113,9 +116,9 @@ impl Tier {
             } else {
                 contents
             };
-            let segments = chain::choose(contents.segments().collect(), |_| false);
-            let end = segments.iter().map(|it| it.end_offset).max();
-            Ok(end.filter(|it| Some(*it) > survivor_end.max(start)))
+            let from = survivor_end.max(start).unwrap_or(0);
+            let end = listed_reach(from, &contents);
+            Ok((end > from).then_some(end))
         });
         listing.await.ok()?
     }
@@ -178,7 +181,15 @@ impl Site {
             .objects
             .iter()
             .map(|it| it.start_offset..it.end_offset);
-        uploaded.covered_end = chain::reach(from.max(uploaded_end), ranges);
+        uploaded.covered_end = reach(from.max(uploaded_end), ranges.clone());
+        let ends = once(log_start).chain(ranges.clone().map(|it| it.end));
+        for (from_offset, next) in ends.zip(ranges).filter(|(end, next)| *end < next.start) {
+            tracing::error!(
+                from_offset,
+                to_offset = next.start,
+                "a forced recovery finds no object for these offsets"
+            );
+        }
         // The survivor gives up its own copy of the records, so the store must have each of them.
         let described = earlier
             .tier_objects()
@@ -186,7 +197,7 @@ impl Site {
             .filter(|it| it.end_offset > from);
         let lacking = described.filter(|it| {
             listed.objects.get(&Name::from(*it)) != Some(&it.bytes)
-                || is_page(it) && reach(from.max(it.start_offset), &listed) < it.end_offset
+                || is_page(it) && listed_reach(from.max(it.start_offset), &listed) < it.end_offset
         });
         let lacking = lacking.map(|it| it.start_offset.max(from)).next();
         if let Some(offset) = lacking.or(Some(uploaded.covered_end).filter(|it| *it < end)) {
@@ -213,7 +224,7 @@ impl Site {
             let text = "it lacks the cluster's marker (if the former store is lost for good, run `kelda cluster adopt-tier`)";
             return Err(StoreError::Failed(text.to_owned()));
         }
-        if self.is_moving && !has_survivor {
+        if self.is_moving {
             let text = "the former store may have further objects: copy them, and run `kelda cluster adopt-tier`";
             return Err(StoreError::Failed(text.to_owned()));
         }
@@ -222,6 +233,9 @@ impl Site {
         contents
             .objects
             .retain(|it, _| it.inherited_count() <= count);
+        if !has_survivor {
+            contents.keep_one_history(count);
+        }
         // The other cluster may have written the note.
         contents
             .notes
@@ -247,7 +261,30 @@ impl Site {
     }
 }
 
-fn reach(from: u64, contents: &Contents) -> u64 {
+fn listed_reach(from: u64, contents: &Contents) -> u64 {
     let chosen = chain::choose(contents.segments().collect(), |_| false).into_iter();
-    chain::reach(from, chosen.map(|it| it.start_offset..it.end_offset))
+    reach(from, chosen.map(|it| it.start_offset..it.end_offset))
+}
+
+/// As [`chain::reach`], but it passes the offsets that earlier forced recoveries have left out. Those never had an object.
+fn reach(from: u64, ranges: impl Iterator<Item = Range<u64>>) -> u64 {
+    ranges.fold(from, |end, it| {
+        let is_next = it
+            .start
+            .saturating_sub(end)
+            .is_multiple_of(GAP_RECORDS.into());
+        if is_next { end.max(it.end) } else { end }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_gap_of_a_forced_recovery_is_no_missing_object() {
+        let gap = u64::from(GAP_RECORDS);
+        let ranges = [0..5, 5..9, gap + 9..gap + 12, gap + 13..gap + 20];
+        assert_eq!(reach(6, ranges.into_iter()), gap + 12);
+    }
 }

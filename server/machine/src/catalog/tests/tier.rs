@@ -235,6 +235,8 @@ fn a_store_moves_from_the_first_report_of_a_copy_until_an_adoption() {
     ] {
         run(&mut catalog, [command.clone()]);
         assert_eq!(catalog.tier().is_moving, is_moving, "{command:?}");
+        let is_same_history = catalog.tier().inherited_count == 0;
+        assert_eq!(is_same_history, catalog.tier().marker == 7);
     }
 }
 
