@@ -149,8 +149,9 @@ impl WriteKey {
                 Condition::IfRevision(NO_REVISION)
             }
             ErrorReason::RevisionMismatch => {
+                // An earlier attempt was refused, and that is final.
                 let Some(topic_id) = status::number(refusal, "topic_id") else {
-                    return Some(status::response(&unexpected()));
+                    return Some(failed(refusal, None));
                 };
                 let present = status::number(refusal, "revision").map(|it| Tag::new(topic_id, it));
                 match present {

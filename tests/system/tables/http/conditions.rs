@@ -125,6 +125,22 @@ async fn a_repeat_with_an_idempotency_key_succeeds_although_its_condition_has_pa
 }
 
 #[tokio::test]
+async fn the_repeat_of_a_refused_write_stays_refused_when_its_condition_holds() {
+    let table = Table::start().await;
+    expect(table.put(KEY, "holder"), 200).await;
+    let put = |key| {
+        table
+            .put(KEY, "next")
+            .header("if-none-match", "*")
+            .header("idempotency-key", key)
+    };
+    expect(put("first"), 412).await;
+    expect(table.request("DELETE", KEY), 200).await;
+    assert!(expect(put("first"), 412).await.text().contains("final"));
+    expect(put("second"), 201).await;
+}
+
+#[tokio::test]
 async fn concurrent_writers_lose_no_update() {
     let table = Table::start().await;
     expect(table.put(KEY, "0"), 200).await;
