@@ -89,9 +89,14 @@ pub(super) async fn copy(
     let mut skipped = BTreeSet::from_iter(chosen.iter().map(|it| &it.name));
     for (topic, ranges) in &planned {
         let all = (0..ranges.len() as i32).map(|it| copied.remove(&(topic.id, it))?);
-        let Some((partitions, gaps)) = all.collect::<Option<(Vec<_>, Vec<_>)>>() else {
+        let Some((mut partitions, gaps)) = all.collect::<Option<(Vec<_>, Vec<_>)>>() else {
             continue;
         };
+        for number in Box::pin(accepted_losses(run, earlier, topic)).await {
+            if let Some(copy) = partitions.get_mut(number) {
+                copy.since.clone_from(&run.id);
+            }
+        }
         // After the records, so that none of them was written with a version that the backup lacks.
         let schema = schemas::copy(run.client, topic, manifest).await;
         let Some(schema) = unless_gone(run, topic, schema)? else {
@@ -114,6 +119,30 @@ pub(super) async fn copy(
     manifest.topics.sort_by(|a, b| a.name.cmp(&b.name));
     manifest.gaps.sort();
     Ok(skipped.into_iter().cloned().collect())
+}
+
+/// The partitions that have turned lost records into holes since the last backup. A prune must keep that one, which may have them.
+async fn accepted_losses(run: &Run<'_>, earlier: &Earlier, topic: &v1::Topic) -> Vec<usize> {
+    let is_table = topic
+        .config
+        .is_some_and(|it| it.compact() || it.key_index());
+    let Some(since_ms) = earlier.start_time_ms.filter(|_| is_table) else {
+        return Vec::new();
+    };
+    let request = v1::DescribeTableRequest {
+        topic: topic.name.clone(),
+        topic_id: Some(topic.id),
+    };
+    // A failure is no reason to give the backup up.
+    let described = run.client.topics().describe_table(request).await;
+    let partitions = described
+        .unwrap_or_default()
+        .partitions
+        .into_iter()
+        .enumerate();
+    Vec::from_iter(
+        partitions.filter_map(|(at, it)| (it.loss_accept_time_ms >= since_ms).then_some(at)),
+    )
 }
 
 async fn choose(run: &Run<'_>, manifest: &Manifest) -> Result<Vec<v1::Topic>, Error> {

@@ -1815,8 +1815,10 @@ type TablePartition struct {
 	MisplacedRecords int64 `protobuf:"varint,13,opt,name=misplaced_records,json=misplacedRecords,proto3" json:"misplaced_records,omitempty"`
 	// Records are lost, or damaged on all replicas. See CompactTopicRequest.accept_loss.
 	HasLostRecords bool `protobuf:"varint,14,opt,name=has_lost_records,json=hasLostRecords,proto3" json:"has_lost_records,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// When a pass has last accepted a loss, in milliseconds since 1970; 0: never. Earlier backups may have the lost records.
+	LossAcceptTimeMs int64 `protobuf:"varint,15,opt,name=loss_accept_time_ms,json=lossAcceptTimeMs,proto3" json:"loss_accept_time_ms,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TablePartition) Reset() {
@@ -1945,6 +1947,13 @@ func (x *TablePartition) GetHasLostRecords() bool {
 		return x.HasLostRecords
 	}
 	return false
+}
+
+func (x *TablePartition) GetLossAcceptTimeMs() int64 {
+	if x != nil {
+		return x.LossAcceptTimeMs
+	}
+	return 0
 }
 
 var File_kelda_v1_table_service_proto protoreflect.FileDescriptor
@@ -2098,7 +2107,7 @@ const file_kelda_v1_table_service_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x18.kelda.v1.TablePartitionR\n" +
 	"partitions\x12\x19\n" +
-	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"\xc6\x04\n" +
+	"\btopic_id\x18\x02 \x01(\x04R\atopicId\"\xf5\x04\n" +
 	"\x0eTablePartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x05R\tpartition\x12(\n" +
 	"\x10log_start_offset\x18\x02 \x01(\x03R\x0elogStartOffset\x12\x1d\n" +
@@ -2118,7 +2127,8 @@ const file_kelda_v1_table_service_proto_rawDesc = "" +
 	"\vindex_bytes\x18\f \x01(\x03R\n" +
 	"indexBytes\x12+\n" +
 	"\x11misplaced_records\x18\r \x01(\x03R\x10misplacedRecords\x12(\n" +
-	"\x10has_lost_records\x18\x0e \x01(\bR\x0ehasLostRecordsB\f\n" +
+	"\x10has_lost_records\x18\x0e \x01(\bR\x0ehasLostRecords\x12-\n" +
+	"\x13loss_accept_time_ms\x18\x0f \x01(\x03R\x10lossAcceptTimeMsB\f\n" +
 	"\n" +
 	"_key_count*\xc2\x01\n" +
 	"\x0eCompactionHold\x12\x1f\n" +

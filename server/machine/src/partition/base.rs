@@ -92,6 +92,9 @@ impl Partition {
         let row = extend(pass, index, carry, bytes);
         if let Some(base) = state.pass.take_if(|it| it.next_offset == it.end_offset) {
             update_ages(&mut state.tombstone_ages, &base, carry.time_ms);
+            if base.accepts_loss {
+                state.loss_accept_time_ms = carry.time_ms;
+            }
             state.base = Some(base);
         }
         Some(row)

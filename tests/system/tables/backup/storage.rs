@@ -124,6 +124,25 @@ async fn a_damaged_carry_costs_only_its_own_keys() {
     assert!((KEYS - 70..KEYS).contains(&operator.ok("kv list table").lines().count()));
 }
 
+#[tokio::test]
+async fn a_prune_keeps_the_last_backup_before_a_loss_was_accepted() {
+    let mut operator = Operator::with_table().await;
+    operator.churn_with_mark().await;
+    let sound = operator.json("backup create b");
+    operator.cluster[0].terminate().await;
+    flip_payload(operator.cluster[0].directory(), MARK);
+    operator.cluster[0].start();
+    operator.cluster.ready().await;
+    operator.ok("topic compact table --accept-loss");
+    for gone_back in [&["table"][..], &[]] {
+        let created = operator.json("backup create b");
+        assert_eq!(created["gone_back_topics"], serde_json::json!(gone_back));
+    }
+    operator.ok("backup prune b --keep 1");
+    let listed = operator.json("backup list b").to_string();
+    assert!(listed.contains(sound["id"].as_str().unwrap()), "{listed}");
+}
+
 /// Runs a scrub on a copy of the stopped node.
 async fn scrub_finds_damage(operator: &Operator) -> bool {
     let copy = operator.cluster[0].copy();

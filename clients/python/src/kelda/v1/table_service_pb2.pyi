@@ -922,6 +922,7 @@ class TablePartition(_message.Message):
     INDEX_BYTES_FIELD_NUMBER: _builtins.int
     MISPLACED_RECORDS_FIELD_NUMBER: _builtins.int
     HAS_LOST_RECORDS_FIELD_NUMBER: _builtins.int
+    LOSS_ACCEPT_TIME_MS_FIELD_NUMBER: _builtins.int
     partition: _builtins.int
     """Partition."""
     log_start_offset: _builtins.int
@@ -950,6 +951,8 @@ class TablePartition(_message.Message):
     """Records from before the key index whose key belongs to another partition. The calls about keys do not see them."""
     has_lost_records: _builtins.bool
     """Records are lost, or damaged on all replicas. See CompactTopicRequest.accept_loss."""
+    loss_accept_time_ms: _builtins.int
+    """When a pass has last accepted a loss, in milliseconds since 1970; 0: never. Earlier backups may have the lost records."""
     def __init__(
         self,
         *,
@@ -967,10 +970,11 @@ class TablePartition(_message.Message):
         index_bytes: _builtins.int = ...,
         misplaced_records: _builtins.int = ...,
         has_lost_records: _builtins.bool = ...,
+        loss_accept_time_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_key_count", b"_key_count", "key_count", b"key_count"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_key_count", b"_key_count", "compacted_bytes", b"compacted_bytes", "compacted_offset", b"compacted_offset", "compacted_records", b"compacted_records", "compacting", b"compacting", "end_offset", b"end_offset", "has_lost_records", b"has_lost_records", "hold", b"hold", "index_bytes", b"index_bytes", "key_count", b"key_count", "log_start_offset", b"log_start_offset", "misplaced_records", b"misplaced_records", "partition", b"partition", "progress_percent", b"progress_percent", "tombstone_horizon", b"tombstone_horizon"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_key_count", b"_key_count", "compacted_bytes", b"compacted_bytes", "compacted_offset", b"compacted_offset", "compacted_records", b"compacted_records", "compacting", b"compacting", "end_offset", b"end_offset", "has_lost_records", b"has_lost_records", "hold", b"hold", "index_bytes", b"index_bytes", "key_count", b"key_count", "log_start_offset", b"log_start_offset", "loss_accept_time_ms", b"loss_accept_time_ms", "misplaced_records", b"misplaced_records", "partition", b"partition", "progress_percent", b"progress_percent", "tombstone_horizon", b"tombstone_horizon"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__key_count: _TypeAlias = _typing.Literal["key_count"]  # noqa: Y015
     _WhichOneofArgType__key_count: _TypeAlias = _typing.Literal["_key_count", b"_key_count"]  # noqa: Y015

@@ -153,6 +153,7 @@ impl Compactor {
                 .cast_signed(),
             compacted_bytes: base.bytes.saturating_sub(trimmed_bytes).cast_signed(),
             tombstone_horizon: view.tombstone_horizon.into(),
+            loss_accept_time_ms: log.raft_group.compaction().loss_accept_time_ms,
             has_lost_records: log.raft_group.with_carries(|rows| {
                 rows.iter()
                     .any(|it| it.record_count == 0 && it.end_offset > view.log_start.0)
