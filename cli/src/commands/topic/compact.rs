@@ -92,8 +92,14 @@ impl Compact {
         };
         if !partitions.iter().zip(&first.partitions).all(is_done) {
             let mut lines = table::holds(name, &partitions);
+            // A node of 0.4 takes the request for an ordinary one, and names no obstacle.
+            let when = if partitions.iter().any(has_failed) {
+                "after that"
+            } else {
+                "once all nodes have this release"
+            };
             lines.push(format!(
-                "the loss in topic {name} is not accepted yet: run the command again, once all nodes have this release"
+                "the loss in topic {name} is not accepted yet: run the command again {when}"
             ));
             return Err(Failure::failed(lines.join("\n")));
         }

@@ -135,7 +135,7 @@ pub(super) fn holds(topic: &str, partitions: &[TablePartition]) -> Vec<String> {
 fn cause(topic: &str, hold: CompactionHold) -> String {
     let cause = match hold {
         CompactionHold::ConsumerGroup => {
-            "since a consumer group needs the next records, or does not respond: see kelda group list"
+            "since a backup or a consumer group needs the next records, or does not respond: see kelda group list"
         }
         CompactionHold::Age => "since the next records are younger than --compact-after",
         CompactionHold::Disk => "since a disk has no room for the copy that it writes: free space",

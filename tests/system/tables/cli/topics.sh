@@ -37,7 +37,7 @@ kelda topic create work --compact >/dev/null
 kelda group create workers --topic work --mode queue >/dev/null
 fill work
 kelda topic compact work
-#> note: compaction has stopped at offset 0 in partition 0, since a consumer group needs the next records, or does not respond: see kelda group list
+#> note: compaction has stopped at offset 0 in partition 0, since a backup or a consumer group needs the next records, or does not respond: see kelda group list
 #> compacted topic work in part: it has 202 records
 kelda topic describe work -o json | grep -o '"hold": "[a-z_]*"'
 #> "hold": "consumer_group"

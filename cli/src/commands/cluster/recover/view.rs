@@ -136,7 +136,7 @@ fn losses(plan: &Plan) -> Vec<String> {
         lines.push(format!("an earlier topic {name} is left out, since the newest catalog lacks it: kelda storage dump prints the records that a directory has"));
     }
     for name in &plan.topics_without_settings {
-        lines.push(format!("topic {name} has objects without a name, settings or schema, as release 0.4 wrote them: it gets unlimited retention and one replica"));
+        lines.push(format!("topic {name} has objects without a name, settings or schema, as from release 0.4 or from before an adopt-tier: it gets unlimited retention and one replica"));
     }
     for name in &plan.unnamed_topics {
         lines.push(format!(
