@@ -24,7 +24,7 @@ pub fn damage_throttle(topic: &str, partition: i32, offsets: Range<i64>) -> Grou
         stall: StallReason::Damaged.into(),
         tier_outage_topic: None,
         message: format!(
-            "offsets {} to {} in partition {partition} of topic {topic} are damaged, and no other replica has them: restore them (in tiered storage, put back the object that the leader's log names), or drop them with kelda group alter --skip-damaged",
+            "offsets {} to {} in partition {partition} of topic {topic} are damaged, and no other replica has them: restore them (in tiered storage, put back the object that the leader's log names), or drop them with kelda group alter --skip-damaged; in a table, kelda topic compact --accept-loss lets all readers pass",
             offsets.start,
             offsets.end - 1
         ),
