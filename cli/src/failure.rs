@@ -16,7 +16,7 @@ pub(crate) enum Exit {
     NotFound = 4,
     /// `produce` or `bench`: not every record was acknowledged.
     Unacknowledged = 5,
-    /// `storage`, `backup`, `cluster recover` or `topic verify`: the command has done its work, and has found damage or losses.
+    /// `storage`, `backup`, a recovery or `topic verify`: the command has done its work, and has found damage or losses.
     Damaged = 6,
     /// `schema` or `apply`: the schema cannot read an earlier version.
     Incompatible = 7,
@@ -39,7 +39,7 @@ Exit codes:
     3  no broker can be reached, or none answers
     4  the topic, partition, schema, consumer group, node, backup, token or grant does not exist
     5  not every record was acknowledged
-    6  kelda storage, backup, cluster recover or topic verify has found damaged or lost data
+    6  kelda storage, backup, a recovery or topic verify has found damaged or lost data
     7  kelda schema or apply has found breaking changes, or filters that would fail
     8  kelda apply --dry-run has found changes
     9  kelda kv has written nothing, since the condition does not hold

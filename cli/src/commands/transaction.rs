@@ -2,7 +2,8 @@
 
 use clap::Subcommand;
 use kelda_proto::v1::{
-    ListTransactionsRequest, ListTransactionsResponse, TransactionInfo, TransactionState,
+    ListTransactionsRequest, ListTransactionsResponse, TornTransaction, TransactionInfo,
+    TransactionState,
 };
 use serde_json::{Value, json};
 
@@ -18,6 +19,8 @@ use crate::{
 #[derive(Debug, Subcommand)]
 pub(crate) enum Transactions {
     /// List the transactions that have not ended, oldest first
+    ///
+    /// Standard error names the committed ones that have lately lost a part.
     ///
     /// JSON: an array of objects with id, state (open or committing), age_ms, timeout_ms, principal, transactional_id, topics,
     /// groups and partition_count.
@@ -53,6 +56,13 @@ impl Transactions {
                 output
                     .output
                     .print(&objects, |_| table(&listed.transactions))?;
+                for torn in &listed.torn_transactions {
+                    write_stderr(&format!(
+                        "note: {} ago, {}",
+                        human(torn.age_ms),
+                        describe_torn(torn)
+                    ));
+                }
                 report_missing(&listed)
             }
             Self::Abort { id, output } => {
@@ -78,6 +88,17 @@ fn report_missing(listed: &ListTransactionsResponse) -> Result<(), Failure> {
         listed.unavailable_partitions,
         kelda_proto::TRANSACTIONS_TOPIC
     )))
+}
+
+/// Names a torn transaction and its lost parts.
+pub(super) fn describe_torn(torn: &TornTransaction) -> String {
+    let topics = torn.topics.iter().map(|it| format!(" in topic {it}"));
+    let groups = torn
+        .groups
+        .iter()
+        .map(|it| format!(" in consumer group {it}"));
+    let places = Vec::from_iter(topics.chain(groups)).join(",");
+    format!("transaction {} lost its part{places}", torn.transaction_id)
 }
 
 fn state(transaction: &TransactionInfo) -> &'static str {

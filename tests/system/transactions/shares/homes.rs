@@ -105,3 +105,60 @@ async fn a_commit_that_waits_is_listed_and_counts_as_torn_when_its_topic_is_dele
         Some(1.0)
     );
 }
+
+#[tokio::test]
+async fn a_forced_recovery_names_the_transaction_that_has_lost_its_records_and_exits_with_6() {
+    let mut cluster = Cluster::start_with(&[["--rebalance-interval=1h"]; 3]).await;
+    cluster.create_topic("left", 1, 3).await;
+    cluster.create_topic("right", 1, 1).await;
+    let both = || appending(["left", "right"].map(|it| append(it, 0, &["v"])));
+    let lost = cluster.leader("right", 0, None).await;
+    let at = (lost + 1) % 3;
+    let node = support::cluster::channel(cluster[at].address());
+    eventually("a transaction commits", async || {
+        transact(&node, both()).await.ok()
+    })
+    .await;
+    operator::at_rest(&cluster, at).await;
+    let lock = Share::new(&cluster.topic(at, "right").await, 1, record("lock"), true);
+    lock.step_in(&cluster, at, None, Step::Stage(true)).await;
+    let service = TransactionServiceClient::new(node.clone());
+    let committing = eventually("the next one waits for the lock", async || {
+        let request = v1::ListTransactionsRequest { age_ms_min: 1000 };
+        let listed = service.clone().list_transactions(request).await.ok()?;
+        let mut all = listed.into_inner().transactions.into_iter();
+        all.find(|it| it.state() == v1::TransactionState::Committing)
+    });
+    let id = join(transact(&node, both()), committing)
+        .await
+        .1
+        .transaction_id;
+    cluster[lost].kill();
+
+    let run = async |line: &str| {
+        let mut command = cluster[at].options.command();
+        command.args(line.split(' '));
+        command.args([
+            "--timeout=1m",
+            &format!("--server={}", cluster[at].address()),
+        ]);
+        let output = tokio::task::spawn_blocking(move || command.output());
+        let output = output.await.unwrap().unwrap();
+        (
+            output.status.code(),
+            String::from_utf8(output.stderr).unwrap(),
+        )
+    };
+    let named = format!("transaction {id} lost its part in topic right\n");
+    for (line, expected) in [
+        ("cluster recover-partitions --yes", 6),
+        ("transaction list", 0),
+    ] {
+        let (code, said) = run(line).await;
+        assert!(
+            code == Some(expected) && said.contains(&named),
+            "{code:?} {said}"
+        );
+        assert_eq!(said.matches("lost its part").count(), 1, "{said}");
+    }
+}

@@ -33,6 +33,7 @@ impl Transactions {
         for (home, answer) in (0..).zip(answers) {
             if let Ok(Some(Answer::List(listed))) = answer {
                 all.transactions.extend(listed.transactions);
+                all.torn_transactions.extend(listed.torn_transactions);
                 all.total_count += listed.total_count;
                 all.quiet_ms = all.quiet_ms.into_iter().chain(listed.quiet_ms).min();
             } else {
@@ -41,10 +42,20 @@ impl Transactions {
         }
         all.transactions.sort_by_key(|it| Reverse(it.age_ms));
         all.transactions.truncate(LISTED_MAX);
+        all.torn_transactions.sort_by_key(|it| it.age_ms);
+        all.torn_transactions.truncate(LISTED_MAX);
         let visible = proof.visibility();
-        for transaction in &mut all.transactions {
-            transaction.topics.retain(|it| visible.has_topic(it));
-            transaction.groups.retain(|it| visible.has_group(it));
+        let running = all
+            .transactions
+            .iter_mut()
+            .map(|it| (&mut it.topics, &mut it.groups));
+        let torn = all
+            .torn_transactions
+            .iter_mut()
+            .map(|it| (&mut it.topics, &mut it.groups));
+        for (topics, groups) in running.chain(torn) {
+            topics.retain(|it| visible.has_topic(it));
+            groups.retain(|it| visible.has_group(it));
         }
         Ok(all)
     }

@@ -23,6 +23,7 @@ use super::{
     keys::Claim,
     open::Entry,
     results::{self, Starts},
+    torn::Lost,
 };
 use crate::{Error, TransactionError, timing::POLL_INTERVAL, transactions::participant::Published};
 
@@ -91,14 +92,6 @@ impl Tenure {
             claim: decision.key.and_then(|key| self.try_claim(&key).ok()),
         };
         commit.start(self, Vec::new());
-    }
-
-    fn note_torn(&self, id: TransactionId, kind: &str, name: &str) {
-        self.host.metrics.torn.fetch_add(1, Relaxed);
-        tracing::warn!(
-            transaction = format_id(id),
-            "a committed transaction is torn: its {kind} {name} was deleted"
-        );
     }
 }
 
@@ -184,9 +177,9 @@ impl Commit {
                     (place.topic_id, place.partition),
                     (base_offset, append_time_ms),
                 )),
-                Published::Unknown => None,
-                Published::TopicDeleted => {
-                    tenure.note_torn(id, "topic", &place.topic);
+                Published::Unknown if !receipt.has_records || !tenure.was_recovered(place) => None,
+                Published::Unknown | Published::TopicDeleted => {
+                    tenure.note_torn(id, Lost::Topic(&place.topic));
                     None
                 }
             }
@@ -206,7 +199,7 @@ impl Commit {
             })
             .await;
             if !exists {
-                tenure.note_torn(id, "consumer group", &receipt.group);
+                tenure.note_torn(id, Lost::ConsumerGroup(&receipt.group));
             }
         });
         join_all(publishing).await;

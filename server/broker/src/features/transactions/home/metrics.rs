@@ -48,7 +48,7 @@ impl HomeMetrics {
             ),
             torn: instruments.tally(
                 "kelda.transactions.torn",
-                "Number of shares of committed transactions whose topic or consumer group was deleted.",
+                "Number of shares of committed transactions that a deletion or a forced recovery has taken.",
             ),
         }
     }

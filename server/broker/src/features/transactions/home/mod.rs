@@ -12,6 +12,7 @@ mod results;
 mod rows;
 mod stage;
 mod tenure;
+mod torn;
 
 use std::sync::{Arc, OnceLock};
 

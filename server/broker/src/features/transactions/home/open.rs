@@ -19,7 +19,7 @@ use crate::{Error, tenure::ASK_AGAIN};
 /// Most transactions in a list.
 pub(crate) const LISTED_MAX: usize = 1000;
 /// Most topics in a summary, and most consumer groups.
-const NAMES_MAX: usize = 16;
+pub(super) const NAMES_MAX: usize = 16;
 
 /// A tenure keeps this for each transaction.
 pub(super) struct Entry {
@@ -155,6 +155,7 @@ impl Tenure {
             transactions: listed.collect(),
             total_count: old.len() as i64,
             unavailable_partitions: Vec::new(),
+            torn_transactions: self.list_torn(),
         }
     }
 }

@@ -8,6 +8,7 @@ use std::{
 
 use futures::future::{join, join_all};
 use kelda_machine::{
+    protocol::FOURTH,
     table,
     transaction::{RowChange, outcome_key},
 };
@@ -107,7 +108,7 @@ impl Tenure {
             (0..plan.partitions.len()).filter(|at| !plan.partitions[*at].conditions.is_empty());
         let mut contended =
             Some(BTreeSet::from_iter(tested)).filter(|it| has_claim || !it.is_empty());
-        let mut stages = unnumbered(plan);
+        let mut stages = unnumbered(plan, self.host.lookup.catalog().protocol());
         loop {
             // Each attempt has its own id, so the late abort of one cannot hit the next.
             let mut open = self.begin(summary(plan, begin_time_ms));
@@ -276,10 +277,11 @@ fn numbers(staged: Vec<Result<u64, Error>>) -> Result<Vec<u64>, Error> {
     }
 }
 
-fn unnumbered(plan: &TransactionPlan) -> TransactionStages {
+fn unnumbered(plan: &TransactionPlan, protocol: u32) -> TransactionStages {
     let partitions = plan.partitions.iter().map(|it| PartitionReceipt {
         place: it.place.clone(),
         stage: 0,
+        has_records: protocol >= FOURTH && !it.batches.is_empty(),
     });
     let groups = plan.groups.iter().map(|it| GroupReceipt {
         group: it.group.clone(),

@@ -13,7 +13,7 @@ use kelda_types::{PartitionNumber, lock::Locked as _};
 use prost::Message;
 use tokio::time::Instant;
 
-use super::{Host, Replica, keys::KeyStore, open::Entry, rows::Queue};
+use super::{Host, Replica, keys::KeyStore, open::Entry, rows::Queue, torn::Torn};
 use crate::{
     Error,
     partition::Partition,
@@ -34,6 +34,7 @@ pub(crate) struct Tenure {
     pub(super) last_commit: Mutex<Instant>,
     pub(super) queue: Queue,
     pub(super) keys: KeyStore,
+    pub(super) torn: Mutex<Torn>,
     states: Mutex<Vec<Arc<dyn Any + Send + Sync>>>,
 }
 
@@ -63,6 +64,7 @@ impl Tenure {
             last_commit: Mutex::new(Instant::now()),
             queue: Queue::default(),
             keys: KeyStore::new(),
+            torn: Mutex::default(),
             states: Mutex::default(),
         });
         let decisions = tenure

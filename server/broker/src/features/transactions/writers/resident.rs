@@ -276,7 +276,7 @@ fn stages(scope: &WriterScope) -> TransactionStages {
     });
     let partitions = places.map(|it| PartitionReceipt {
         place: Some(it),
-        stage: 0,
+        ..PartitionReceipt::default()
     });
     let groups = scope.groups.iter().map(|it| GroupReceipt {
         group: it.clone(),

@@ -1,0 +1,71 @@
+//! Remembers the committed transactions that have lost a share, so that an operator can name them.
+
+use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
+
+use kelda_machine::transaction::format_id;
+use kelda_proto::{
+    internal::v1::{SharePlace, TransactionId},
+    v1::TornTransaction,
+};
+use kelda_types::{PartitionNumber, lock::Locked as _};
+use tokio::time::Instant;
+
+use super::{LISTED_MAX, Tenure, open::NAMES_MAX};
+
+/// Newest first, each with the time of its first loss.
+pub(super) type Torn = VecDeque<(Instant, TornTransaction)>;
+
+/// Where a share is lost.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Lost<'a> {
+    Topic(&'a str),
+    ConsumerGroup(&'a str),
+}
+
+impl Tenure {
+    pub(super) fn note_torn(&self, id: TransactionId, share: Lost<'_>) {
+        let transaction_id = format_id(id);
+        self.host.metrics.torn.fetch_add(1, Relaxed);
+        tracing::warn!(
+            transaction = transaction_id,
+            ?share,
+            "a committed transaction is torn: a deletion or a forced recovery has taken its share"
+        );
+        let mut torn = self.torn.locked();
+        let known = torn
+            .iter()
+            .position(|(_, it)| it.transaction_id == transaction_id);
+        if known.is_none() {
+            torn.truncate(LISTED_MAX - 1);
+            let new = TornTransaction {
+                transaction_id,
+                ..TornTransaction::default()
+            };
+            torn.push_front((Instant::now(), new));
+        }
+        let (_, transaction) = &mut torn[known.unwrap_or(0)];
+        let (names, name) = match share {
+            Lost::Topic(name) => (&mut transaction.topics, name),
+            Lost::ConsumerGroup(name) => (&mut transaction.groups, name),
+        };
+        if names.len() < NAMES_MAX && !names.iter().any(|it| it == name) {
+            names.push(name.to_owned());
+        }
+    }
+
+    pub(super) fn list_torn(&self) -> Vec<TornTransaction> {
+        let aged = |(since, it): &(Instant, TornTransaction)| TornTransaction {
+            age_ms: since.elapsed().as_millis() as i64,
+            ..it.clone()
+        };
+        self.torn.locked().iter().map(aged).collect()
+    }
+
+    /// Only a forced recovery takes a stage away. Elsewhere, a partition that knows none has published it long ago.
+    pub(super) fn was_recovered(&self, place: &SharePlace) -> bool {
+        let catalog = self.host.lookup.catalog();
+        let topic = catalog.topic(&place.topic);
+        let placed = topic.and_then(|it| it.partition(PartitionNumber(place.partition)));
+        placed.is_some_and(|it| it.recovery.count > 0)
+    }
+}
