@@ -818,9 +818,12 @@ type ListTransactionsResponse struct {
 	UnavailablePartitions []int32 `protobuf:"varint,3,rep,packed,name=unavailable_partitions,json=unavailablePartitions,proto3" json:"unavailable_partitions,omitempty"`
 	// No transaction of the partitions that answered has been committing for at least so long, so a backup that began in that time
 	// has torn none. Absent: the cluster has never used transactions.
-	QuietMs       *int64 `protobuf:"varint,4,opt,name=quiet_ms,json=quietMs,proto3,oneof" json:"quiet_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	QuietMs *int64 `protobuf:"varint,4,opt,name=quiet_ms,json=quietMs,proto3,oneof" json:"quiet_ms,omitempty"`
+	// Committed transactions that have lately ended without one of their parts, newest first, at most 1,000. A partition of
+	// __transactions~state forgets them when its leader changes.
+	TornTransactions []*TornTransaction `protobuf:"bytes,5,rep,name=torn_transactions,json=tornTransactions,proto3" json:"torn_transactions,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ListTransactionsResponse) Reset() {
@@ -881,6 +884,86 @@ func (x *ListTransactionsResponse) GetQuietMs() int64 {
 	return 0
 }
 
+func (x *ListTransactionsResponse) GetTornTransactions() []*TornTransaction {
+	if x != nil {
+		return x.TornTransactions
+	}
+	return nil
+}
+
+// A committed transaction of which a deletion or a forced recovery has taken a part. Its other parts stay.
+type TornTransaction struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Id.
+	TransactionId string `protobuf:"bytes,1,opt,name=transaction_id,json=transactionId,proto3" json:"transaction_id,omitempty"`
+	// Time since the broker has noticed it.
+	AgeMs int64 `protobuf:"varint,2,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`
+	// The topics that lack its records, and that the caller may describe.
+	Topics []string `protobuf:"bytes,3,rep,name=topics,proto3" json:"topics,omitempty"`
+	// The consumer groups that lack its acks or offsets, and that the caller may describe.
+	Groups        []string `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TornTransaction) Reset() {
+	*x = TornTransaction{}
+	mi := &file_kelda_v1_transaction_service_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TornTransaction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TornTransaction) ProtoMessage() {}
+
+func (x *TornTransaction) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_transaction_service_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TornTransaction.ProtoReflect.Descriptor instead.
+func (*TornTransaction) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_transaction_service_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *TornTransaction) GetTransactionId() string {
+	if x != nil {
+		return x.TransactionId
+	}
+	return ""
+}
+
+func (x *TornTransaction) GetAgeMs() int64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *TornTransaction) GetTopics() []string {
+	if x != nil {
+		return x.Topics
+	}
+	return nil
+}
+
+func (x *TornTransaction) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
 // A transaction that has not ended.
 type TransactionInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -908,7 +991,7 @@ type TransactionInfo struct {
 
 func (x *TransactionInfo) Reset() {
 	*x = TransactionInfo{}
-	mi := &file_kelda_v1_transaction_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_transaction_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -920,7 +1003,7 @@ func (x *TransactionInfo) String() string {
 func (*TransactionInfo) ProtoMessage() {}
 
 func (x *TransactionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_transaction_service_proto_msgTypes[9]
+	mi := &file_kelda_v1_transaction_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -933,7 +1016,7 @@ func (x *TransactionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionInfo.ProtoReflect.Descriptor instead.
 func (*TransactionInfo) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_transaction_service_proto_rawDescGZIP(), []int{9}
+	return file_kelda_v1_transaction_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TransactionInfo) GetTransactionId() string {
@@ -1010,7 +1093,7 @@ type AbortTransactionRequest struct {
 
 func (x *AbortTransactionRequest) Reset() {
 	*x = AbortTransactionRequest{}
-	mi := &file_kelda_v1_transaction_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_transaction_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1022,7 +1105,7 @@ func (x *AbortTransactionRequest) String() string {
 func (*AbortTransactionRequest) ProtoMessage() {}
 
 func (x *AbortTransactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_transaction_service_proto_msgTypes[10]
+	mi := &file_kelda_v1_transaction_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1035,7 +1118,7 @@ func (x *AbortTransactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortTransactionRequest.ProtoReflect.Descriptor instead.
 func (*AbortTransactionRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_transaction_service_proto_rawDescGZIP(), []int{10}
+	return file_kelda_v1_transaction_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AbortTransactionRequest) GetTransactionId() string {
@@ -1054,7 +1137,7 @@ type AbortTransactionResponse struct {
 
 func (x *AbortTransactionResponse) Reset() {
 	*x = AbortTransactionResponse{}
-	mi := &file_kelda_v1_transaction_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_transaction_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1149,7 @@ func (x *AbortTransactionResponse) String() string {
 func (*AbortTransactionResponse) ProtoMessage() {}
 
 func (x *AbortTransactionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_transaction_service_proto_msgTypes[11]
+	mi := &file_kelda_v1_transaction_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1162,7 @@ func (x *AbortTransactionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbortTransactionResponse.ProtoReflect.Descriptor instead.
 func (*AbortTransactionResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_transaction_service_proto_rawDescGZIP(), []int{11}
+	return file_kelda_v1_transaction_service_proto_rawDescGZIP(), []int{12}
 }
 
 var File_kelda_v1_transaction_service_proto protoreflect.FileDescriptor
@@ -1154,14 +1237,20 @@ const file_kelda_v1_transaction_service_proto_rawDesc = "" +
 	"partitions\"7\n" +
 	"\x17ListTransactionsRequest\x12\x1c\n" +
 	"\n" +
-	"age_ms_min\x18\x01 \x01(\x03R\bageMsMin\"\xde\x01\n" +
+	"age_ms_min\x18\x01 \x01(\x03R\bageMsMin\"\xa6\x02\n" +
 	"\x18ListTransactionsResponse\x12=\n" +
 	"\ftransactions\x18\x01 \x03(\v2\x19.kelda.v1.TransactionInfoR\ftransactions\x12\x1f\n" +
 	"\vtotal_count\x18\x02 \x01(\x03R\n" +
 	"totalCount\x125\n" +
 	"\x16unavailable_partitions\x18\x03 \x03(\x05R\x15unavailablePartitions\x12\x1e\n" +
-	"\bquiet_ms\x18\x04 \x01(\x03H\x00R\aquietMs\x88\x01\x01B\v\n" +
-	"\t_quiet_ms\"\xc2\x02\n" +
+	"\bquiet_ms\x18\x04 \x01(\x03H\x00R\aquietMs\x88\x01\x01\x12F\n" +
+	"\x11torn_transactions\x18\x05 \x03(\v2\x19.kelda.v1.TornTransactionR\x10tornTransactionsB\v\n" +
+	"\t_quiet_ms\"\x7f\n" +
+	"\x0fTornTransaction\x12%\n" +
+	"\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x12\x15\n" +
+	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\x12\x16\n" +
+	"\x06topics\x18\x03 \x03(\tR\x06topics\x12\x16\n" +
+	"\x06groups\x18\x04 \x03(\tR\x06groups\"\xc2\x02\n" +
 	"\x0fTransactionInfo\x12%\n" +
 	"\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x120\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1a.kelda.v1.TransactionStateR\x05state\x12\x15\n" +
@@ -1199,7 +1288,7 @@ func file_kelda_v1_transaction_service_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_transaction_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kelda_v1_transaction_service_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_kelda_v1_transaction_service_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_kelda_v1_transaction_service_proto_goTypes = []any{
 	(TransactionState)(0),            // 0: kelda.v1.TransactionState
 	(*TransactRequest)(nil),          // 1: kelda.v1.TransactRequest
@@ -1211,37 +1300,39 @@ var file_kelda_v1_transaction_service_proto_goTypes = []any{
 	(*TransactAppendResult)(nil),     // 7: kelda.v1.TransactAppendResult
 	(*ListTransactionsRequest)(nil),  // 8: kelda.v1.ListTransactionsRequest
 	(*ListTransactionsResponse)(nil), // 9: kelda.v1.ListTransactionsResponse
-	(*TransactionInfo)(nil),          // 10: kelda.v1.TransactionInfo
-	(*AbortTransactionRequest)(nil),  // 11: kelda.v1.AbortTransactionRequest
-	(*AbortTransactionResponse)(nil), // 12: kelda.v1.AbortTransactionResponse
-	(*LogRecord)(nil),                // 13: kelda.v1.LogRecord
-	(*RecordBatch)(nil),              // 14: kelda.v1.RecordBatch
-	(*OffsetRange)(nil),              // 15: kelda.v1.OffsetRange
-	(*PartitionAck)(nil),             // 16: kelda.v1.PartitionAck
+	(*TornTransaction)(nil),          // 10: kelda.v1.TornTransaction
+	(*TransactionInfo)(nil),          // 11: kelda.v1.TransactionInfo
+	(*AbortTransactionRequest)(nil),  // 12: kelda.v1.AbortTransactionRequest
+	(*AbortTransactionResponse)(nil), // 13: kelda.v1.AbortTransactionResponse
+	(*LogRecord)(nil),                // 14: kelda.v1.LogRecord
+	(*RecordBatch)(nil),              // 15: kelda.v1.RecordBatch
+	(*OffsetRange)(nil),              // 16: kelda.v1.OffsetRange
+	(*PartitionAck)(nil),             // 17: kelda.v1.PartitionAck
 }
 var file_kelda_v1_transaction_service_proto_depIdxs = []int32{
 	2,  // 0: kelda.v1.TransactRequest.appends:type_name -> kelda.v1.TransactAppend
 	3,  // 1: kelda.v1.TransactRequest.conditions:type_name -> kelda.v1.TransactCondition
 	4,  // 2: kelda.v1.TransactRequest.commits:type_name -> kelda.v1.TransactCommit
 	5,  // 3: kelda.v1.TransactRequest.acks:type_name -> kelda.v1.TransactAck
-	13, // 4: kelda.v1.TransactAppend.records:type_name -> kelda.v1.LogRecord
-	14, // 5: kelda.v1.TransactAppend.batch:type_name -> kelda.v1.RecordBatch
-	15, // 6: kelda.v1.TransactAck.ranges:type_name -> kelda.v1.OffsetRange
+	14, // 4: kelda.v1.TransactAppend.records:type_name -> kelda.v1.LogRecord
+	15, // 5: kelda.v1.TransactAppend.batch:type_name -> kelda.v1.RecordBatch
+	16, // 6: kelda.v1.TransactAck.ranges:type_name -> kelda.v1.OffsetRange
 	7,  // 7: kelda.v1.TransactResponse.appends:type_name -> kelda.v1.TransactAppendResult
-	16, // 8: kelda.v1.TransactAppendResult.partitions:type_name -> kelda.v1.PartitionAck
-	10, // 9: kelda.v1.ListTransactionsResponse.transactions:type_name -> kelda.v1.TransactionInfo
-	0,  // 10: kelda.v1.TransactionInfo.state:type_name -> kelda.v1.TransactionState
-	1,  // 11: kelda.v1.TransactionService.Transact:input_type -> kelda.v1.TransactRequest
-	8,  // 12: kelda.v1.TransactionService.ListTransactions:input_type -> kelda.v1.ListTransactionsRequest
-	11, // 13: kelda.v1.TransactionService.AbortTransaction:input_type -> kelda.v1.AbortTransactionRequest
-	6,  // 14: kelda.v1.TransactionService.Transact:output_type -> kelda.v1.TransactResponse
-	9,  // 15: kelda.v1.TransactionService.ListTransactions:output_type -> kelda.v1.ListTransactionsResponse
-	12, // 16: kelda.v1.TransactionService.AbortTransaction:output_type -> kelda.v1.AbortTransactionResponse
-	14, // [14:17] is the sub-list for method output_type
-	11, // [11:14] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	17, // 8: kelda.v1.TransactAppendResult.partitions:type_name -> kelda.v1.PartitionAck
+	11, // 9: kelda.v1.ListTransactionsResponse.transactions:type_name -> kelda.v1.TransactionInfo
+	10, // 10: kelda.v1.ListTransactionsResponse.torn_transactions:type_name -> kelda.v1.TornTransaction
+	0,  // 11: kelda.v1.TransactionInfo.state:type_name -> kelda.v1.TransactionState
+	1,  // 12: kelda.v1.TransactionService.Transact:input_type -> kelda.v1.TransactRequest
+	8,  // 13: kelda.v1.TransactionService.ListTransactions:input_type -> kelda.v1.ListTransactionsRequest
+	12, // 14: kelda.v1.TransactionService.AbortTransaction:input_type -> kelda.v1.AbortTransactionRequest
+	6,  // 15: kelda.v1.TransactionService.Transact:output_type -> kelda.v1.TransactResponse
+	9,  // 16: kelda.v1.TransactionService.ListTransactions:output_type -> kelda.v1.ListTransactionsResponse
+	13, // 17: kelda.v1.TransactionService.AbortTransaction:output_type -> kelda.v1.AbortTransactionResponse
+	15, // [15:18] is the sub-list for method output_type
+	12, // [12:15] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_transaction_service_proto_init() }
@@ -1267,7 +1358,7 @@ func file_kelda_v1_transaction_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_transaction_service_proto_rawDesc), len(file_kelda_v1_transaction_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

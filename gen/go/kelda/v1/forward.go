@@ -1886,6 +1886,8 @@ type ListTransactionsRequest = stubs.ListTransactionsRequest
 
 type ListTransactionsResponse = stubs.ListTransactionsResponse
 
+type TornTransaction = stubs.TornTransaction
+
 type TransactionInfo = stubs.TransactionInfo
 
 type AbortTransactionRequest = stubs.AbortTransactionRequest

@@ -425,6 +425,7 @@ class ListTransactionsResponse(_message.Message):
     TOTAL_COUNT_FIELD_NUMBER: _builtins.int
     UNAVAILABLE_PARTITIONS_FIELD_NUMBER: _builtins.int
     QUIET_MS_FIELD_NUMBER: _builtins.int
+    TORN_TRANSACTIONS_FIELD_NUMBER: _builtins.int
     total_count: _builtins.int
     """Number of all that match."""
     quiet_ms: _builtins.int
@@ -439,6 +440,12 @@ class ListTransactionsResponse(_message.Message):
     def unavailable_partitions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Partitions of the topic __transactions~state that did not answer. Their transactions are missing."""
 
+    @_builtins.property
+    def torn_transactions(self) -> _containers.RepeatedCompositeFieldContainer[Global___TornTransaction]:
+        """Committed transactions that have lately ended without one of their parts, newest first, at most 1,000. A partition of
+        __transactions~state forgets them when its leader changes.
+        """
+
     def __init__(
         self,
         *,
@@ -446,16 +453,55 @@ class ListTransactionsResponse(_message.Message):
         total_count: _builtins.int = ...,
         unavailable_partitions: _abc.Iterable[_builtins.int] | None = ...,
         quiet_ms: _builtins.int | None = ...,
+        torn_transactions: _abc.Iterable[Global___TornTransaction] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_quiet_ms", b"_quiet_ms", "quiet_ms", b"quiet_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_quiet_ms", b"_quiet_ms", "quiet_ms", b"quiet_ms", "total_count", b"total_count", "transactions", b"transactions", "unavailable_partitions", b"unavailable_partitions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_quiet_ms", b"_quiet_ms", "quiet_ms", b"quiet_ms", "torn_transactions", b"torn_transactions", "total_count", b"total_count", "transactions", b"transactions", "unavailable_partitions", b"unavailable_partitions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__quiet_ms: _TypeAlias = _typing.Literal["quiet_ms"]  # noqa: Y015
     _WhichOneofArgType__quiet_ms: _TypeAlias = _typing.Literal["_quiet_ms", b"_quiet_ms"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__quiet_ms) -> _WhichOneofReturnType__quiet_ms | None: ...
 
 Global___ListTransactionsResponse: _TypeAlias = ListTransactionsResponse  # noqa: Y015
+
+@_typing.final
+class TornTransaction(_message.Message):
+    """A committed transaction of which a deletion or a forced recovery has taken a part. Its other parts stay."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TRANSACTION_ID_FIELD_NUMBER: _builtins.int
+    AGE_MS_FIELD_NUMBER: _builtins.int
+    TOPICS_FIELD_NUMBER: _builtins.int
+    GROUPS_FIELD_NUMBER: _builtins.int
+    transaction_id: _builtins.str
+    """Id."""
+    age_ms: _builtins.int
+    """Time since the broker has noticed it."""
+    @_builtins.property
+    def topics(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The topics that lack its records, and that the caller may describe."""
+
+    @_builtins.property
+    def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The consumer groups that lack its acks or offsets, and that the caller may describe."""
+
+    def __init__(
+        self,
+        *,
+        transaction_id: _builtins.str = ...,
+        age_ms: _builtins.int = ...,
+        topics: _abc.Iterable[_builtins.str] | None = ...,
+        groups: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_ms", b"age_ms", "groups", b"groups", "topics", b"topics", "transaction_id", b"transaction_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TornTransaction: _TypeAlias = TornTransaction  # noqa: Y015
 
 @_typing.final
 class TransactionInfo(_message.Message):

@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/transaction_service.proto.
  */
 export const file_kelda_v1_transaction_service: GenFile = /*@__PURE__*/
-  fileDesc("CiJrZWxkYS92MS90cmFuc2FjdGlvbl9zZXJ2aWNlLnByb3RvEghrZWxkYS52MSLnAQoPVHJhbnNhY3RSZXF1ZXN0EikKB2FwcGVuZHMYASADKAsyGC5rZWxkYS52MS5UcmFuc2FjdEFwcGVuZBIvCgpjb25kaXRpb25zGAIgAygLMhsua2VsZGEudjEuVHJhbnNhY3RDb25kaXRpb24SKQoHY29tbWl0cxgDIAMoCzIYLmtlbGRhLnYxLlRyYW5zYWN0Q29tbWl0EiMKBGFja3MYBCADKAsyFS5rZWxkYS52MS5UcmFuc2FjdEFjaxIXCg9pZGVtcG90ZW5jeV9rZXkYBSABKAkSDwoHb3JkZXJlZBgGIAEoCCLKAQoOVHJhbnNhY3RBcHBlbmQSDQoFdG9waWMYASABKAkSFgoJcGFydGl0aW9uGAIgASgFSACIAQESJAoHcmVjb3JkcxgDIAMoCzITLmtlbGRhLnYxLkxvZ1JlY29yZBIkCgViYXRjaBgEIAEoCzIVLmtlbGRhLnYxLlJlY29yZEJhdGNoEhUKCHRvcGljX2lkGAUgASgESAGIAQESEwoLanNvbl92YWx1ZXMYBiABKAhCDAoKX3BhcnRpdGlvbkILCglfdG9waWNfaWQi7gEKEVRyYW5zYWN0Q29uZGl0aW9uEg0KBXRvcGljGAEgASgJEhYKCXBhcnRpdGlvbhgCIAEoBUgBiAEBEhAKA2tleRgDIAEoDEgCiAEBEhcKDWlmX2VuZF9vZmZzZXQYBCABKANIABIVCgtpZl9yZXZpc2lvbhgFIAEoA0gAEhMKCWlmX2Fic2VudBgGIAEoCEgAEhQKCmlmX3ByZXNlbnQYByABKAhIABIVCgh0b3BpY19pZBgIIAEoBEgDiAEBQgsKCWNvbmRpdGlvbkIMCgpfcGFydGl0aW9uQgYKBF9rZXlCCwoJX3RvcGljX2lkIsEBCg5UcmFuc2FjdENvbW1pdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRIRCglwYXJ0aXRpb24YAyABKAUSEwoLZnJvbV9vZmZzZXQYBCABKAMSDgoGb2Zmc2V0GAUgASgDEg0KBWVwb2NoGAYgASgEEhAKCG1ldGFkYXRhGAcgASgJEhUKCHRvcGljX2lkGAggASgESACIAQESFAoMcmVzdW1lX3Rva2VuGAkgASgJQgsKCV90b3BpY19pZCKNAQoLVHJhbnNhY3RBY2sSDQoFZ3JvdXAYASABKAkSDQoFdG9waWMYAiABKAkSEQoJcGFydGl0aW9uGAMgASgFEhAKCGxlYXNlX2lkGAQgASgEEiUKBnJhbmdlcxgFIAMoCzIVLmtlbGRhLnYxLk9mZnNldFJhbmdlEhQKDHJlc3VtZV90b2tlbhgGIAEoCSJuChBUcmFuc2FjdFJlc3BvbnNlEi8KB2FwcGVuZHMYASADKAsyHi5rZWxkYS52MS5UcmFuc2FjdEFwcGVuZFJlc3VsdBIRCglkdXBsaWNhdGUYAiABKAgSFgoOdHJhbnNhY3Rpb25faWQYAyABKAkiYwoUVHJhbnNhY3RBcHBlbmRSZXN1bHQSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSKgoKcGFydGl0aW9ucxgDIAMoCzIWLmtlbGRhLnYxLlBhcnRpdGlvbkFjayItChdMaXN0VHJhbnNhY3Rpb25zUmVxdWVzdBISCgphZ2VfbXNfbWluGAEgASgDIqQBChhMaXN0VHJhbnNhY3Rpb25zUmVzcG9uc2USLwoMdHJhbnNhY3Rpb25zGAEgAygLMhkua2VsZGEudjEuVHJhbnNhY3Rpb25JbmZvEhMKC3RvdGFsX2NvdW50GAIgASgDEh4KFnVuYXZhaWxhYmxlX3BhcnRpdGlvbnMYAyADKAUSFQoIcXVpZXRfbXMYBCABKANIAIgBAUILCglfcXVpZXRfbXMi3gEKD1RyYW5zYWN0aW9uSW5mbxIWCg50cmFuc2FjdGlvbl9pZBgBIAEoCRIpCgVzdGF0ZRgCIAEoDjIaLmtlbGRhLnYxLlRyYW5zYWN0aW9uU3RhdGUSDgoGYWdlX21zGAMgASgDEhIKCnRpbWVvdXRfbXMYBCABKAMSEQoJcHJpbmNpcGFsGAUgASgJEhgKEHRyYW5zYWN0aW9uYWxfaWQYBiABKAkSDgoGdG9waWNzGAcgAygJEg4KBmdyb3VwcxgIIAMoCRIXCg9wYXJ0aXRpb25fY291bnQYCSABKAUiMQoXQWJvcnRUcmFuc2FjdGlvblJlcXVlc3QSFgoOdHJhbnNhY3Rpb25faWQYASABKAkiGgoYQWJvcnRUcmFuc2FjdGlvblJlc3BvbnNlKnMKEFRyYW5zYWN0aW9uU3RhdGUSIQodVFJBTlNBQ1RJT05fU1RBVEVfVU5TUEVDSUZJRUQQABIaChZUUkFOU0FDVElPTl9TVEFURV9PUEVOEAESIAocVFJBTlNBQ1RJT05fU1RBVEVfQ09NTUlUVElORxACMpICChJUcmFuc2FjdGlvblNlcnZpY2USQQoIVHJhbnNhY3QSGS5rZWxkYS52MS5UcmFuc2FjdFJlcXVlc3QaGi5rZWxkYS52MS5UcmFuc2FjdFJlc3BvbnNlEl4KEExpc3RUcmFuc2FjdGlvbnMSIS5rZWxkYS52MS5MaXN0VHJhbnNhY3Rpb25zUmVxdWVzdBoiLmtlbGRhLnYxLkxpc3RUcmFuc2FjdGlvbnNSZXNwb25zZSIDkAIBElkKEEFib3J0VHJhbnNhY3Rpb24SIS5rZWxkYS52MS5BYm9ydFRyYW5zYWN0aW9uUmVxdWVzdBoiLmtlbGRhLnYxLkFib3J0VHJhbnNhY3Rpb25SZXNwb25zZUJkCgtpby5rZWxkYS52MVABWjFnaXRodWIuY29tL2tlbGRhLWlvL2tlbGRhL2dlbi9nby9rZWxkYS92MTtrZWxkYXYxqgIIS2VsZGEuVjHKAghLZWxkYVxWMeoCCUtlbGRhOjpWMWIGcHJvdG8z", [file_kelda_v1_group, file_kelda_v1_produce_service, file_kelda_v1_record]);
+  fileDesc("CiJrZWxkYS92MS90cmFuc2FjdGlvbl9zZXJ2aWNlLnByb3RvEghrZWxkYS52MSLnAQoPVHJhbnNhY3RSZXF1ZXN0EikKB2FwcGVuZHMYASADKAsyGC5rZWxkYS52MS5UcmFuc2FjdEFwcGVuZBIvCgpjb25kaXRpb25zGAIgAygLMhsua2VsZGEudjEuVHJhbnNhY3RDb25kaXRpb24SKQoHY29tbWl0cxgDIAMoCzIYLmtlbGRhLnYxLlRyYW5zYWN0Q29tbWl0EiMKBGFja3MYBCADKAsyFS5rZWxkYS52MS5UcmFuc2FjdEFjaxIXCg9pZGVtcG90ZW5jeV9rZXkYBSABKAkSDwoHb3JkZXJlZBgGIAEoCCLKAQoOVHJhbnNhY3RBcHBlbmQSDQoFdG9waWMYASABKAkSFgoJcGFydGl0aW9uGAIgASgFSACIAQESJAoHcmVjb3JkcxgDIAMoCzITLmtlbGRhLnYxLkxvZ1JlY29yZBIkCgViYXRjaBgEIAEoCzIVLmtlbGRhLnYxLlJlY29yZEJhdGNoEhUKCHRvcGljX2lkGAUgASgESAGIAQESEwoLanNvbl92YWx1ZXMYBiABKAhCDAoKX3BhcnRpdGlvbkILCglfdG9waWNfaWQi7gEKEVRyYW5zYWN0Q29uZGl0aW9uEg0KBXRvcGljGAEgASgJEhYKCXBhcnRpdGlvbhgCIAEoBUgBiAEBEhAKA2tleRgDIAEoDEgCiAEBEhcKDWlmX2VuZF9vZmZzZXQYBCABKANIABIVCgtpZl9yZXZpc2lvbhgFIAEoA0gAEhMKCWlmX2Fic2VudBgGIAEoCEgAEhQKCmlmX3ByZXNlbnQYByABKAhIABIVCgh0b3BpY19pZBgIIAEoBEgDiAEBQgsKCWNvbmRpdGlvbkIMCgpfcGFydGl0aW9uQgYKBF9rZXlCCwoJX3RvcGljX2lkIsEBCg5UcmFuc2FjdENvbW1pdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRIRCglwYXJ0aXRpb24YAyABKAUSEwoLZnJvbV9vZmZzZXQYBCABKAMSDgoGb2Zmc2V0GAUgASgDEg0KBWVwb2NoGAYgASgEEhAKCG1ldGFkYXRhGAcgASgJEhUKCHRvcGljX2lkGAggASgESACIAQESFAoMcmVzdW1lX3Rva2VuGAkgASgJQgsKCV90b3BpY19pZCKNAQoLVHJhbnNhY3RBY2sSDQoFZ3JvdXAYASABKAkSDQoFdG9waWMYAiABKAkSEQoJcGFydGl0aW9uGAMgASgFEhAKCGxlYXNlX2lkGAQgASgEEiUKBnJhbmdlcxgFIAMoCzIVLmtlbGRhLnYxLk9mZnNldFJhbmdlEhQKDHJlc3VtZV90b2tlbhgGIAEoCSJuChBUcmFuc2FjdFJlc3BvbnNlEi8KB2FwcGVuZHMYASADKAsyHi5rZWxkYS52MS5UcmFuc2FjdEFwcGVuZFJlc3VsdBIRCglkdXBsaWNhdGUYAiABKAgSFgoOdHJhbnNhY3Rpb25faWQYAyABKAkiYwoUVHJhbnNhY3RBcHBlbmRSZXN1bHQSDQoFdG9waWMYASABKAkSEAoIdG9waWNfaWQYAiABKAQSKgoKcGFydGl0aW9ucxgDIAMoCzIWLmtlbGRhLnYxLlBhcnRpdGlvbkFjayItChdMaXN0VHJhbnNhY3Rpb25zUmVxdWVzdBISCgphZ2VfbXNfbWluGAEgASgDItoBChhMaXN0VHJhbnNhY3Rpb25zUmVzcG9uc2USLwoMdHJhbnNhY3Rpb25zGAEgAygLMhkua2VsZGEudjEuVHJhbnNhY3Rpb25JbmZvEhMKC3RvdGFsX2NvdW50GAIgASgDEh4KFnVuYXZhaWxhYmxlX3BhcnRpdGlvbnMYAyADKAUSFQoIcXVpZXRfbXMYBCABKANIAIgBARI0ChF0b3JuX3RyYW5zYWN0aW9ucxgFIAMoCzIZLmtlbGRhLnYxLlRvcm5UcmFuc2FjdGlvbkILCglfcXVpZXRfbXMiWQoPVG9yblRyYW5zYWN0aW9uEhYKDnRyYW5zYWN0aW9uX2lkGAEgASgJEg4KBmFnZV9tcxgCIAEoAxIOCgZ0b3BpY3MYAyADKAkSDgoGZ3JvdXBzGAQgAygJIt4BCg9UcmFuc2FjdGlvbkluZm8SFgoOdHJhbnNhY3Rpb25faWQYASABKAkSKQoFc3RhdGUYAiABKA4yGi5rZWxkYS52MS5UcmFuc2FjdGlvblN0YXRlEg4KBmFnZV9tcxgDIAEoAxISCgp0aW1lb3V0X21zGAQgASgDEhEKCXByaW5jaXBhbBgFIAEoCRIYChB0cmFuc2FjdGlvbmFsX2lkGAYgASgJEg4KBnRvcGljcxgHIAMoCRIOCgZncm91cHMYCCADKAkSFwoPcGFydGl0aW9uX2NvdW50GAkgASgFIjEKF0Fib3J0VHJhbnNhY3Rpb25SZXF1ZXN0EhYKDnRyYW5zYWN0aW9uX2lkGAEgASgJIhoKGEFib3J0VHJhbnNhY3Rpb25SZXNwb25zZSpzChBUcmFuc2FjdGlvblN0YXRlEiEKHVRSQU5TQUNUSU9OX1NUQVRFX1VOU1BFQ0lGSUVEEAASGgoWVFJBTlNBQ1RJT05fU1RBVEVfT1BFThABEiAKHFRSQU5TQUNUSU9OX1NUQVRFX0NPTU1JVFRJTkcQAjKSAgoSVHJhbnNhY3Rpb25TZXJ2aWNlEkEKCFRyYW5zYWN0Ehkua2VsZGEudjEuVHJhbnNhY3RSZXF1ZXN0Ghoua2VsZGEudjEuVHJhbnNhY3RSZXNwb25zZRJeChBMaXN0VHJhbnNhY3Rpb25zEiEua2VsZGEudjEuTGlzdFRyYW5zYWN0aW9uc1JlcXVlc3QaIi5rZWxkYS52MS5MaXN0VHJhbnNhY3Rpb25zUmVzcG9uc2UiA5ACARJZChBBYm9ydFRyYW5zYWN0aW9uEiEua2VsZGEudjEuQWJvcnRUcmFuc2FjdGlvblJlcXVlc3QaIi5rZWxkYS52MS5BYm9ydFRyYW5zYWN0aW9uUmVzcG9uc2VCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_group, file_kelda_v1_produce_service, file_kelda_v1_record]);
 
 /**
  * A transaction. It has at least one item: an append, a condition, a commit or an ack.
@@ -480,6 +480,14 @@ export type ListTransactionsResponse = Message<"kelda.v1.ListTransactionsRespons
    * @generated from field: optional int64 quiet_ms = 4;
    */
   quietMs?: bigint | undefined;
+
+  /**
+   * Committed transactions that have lately ended without one of their parts, newest first, at most 1,000. A partition of
+   * __transactions~state forgets them when its leader changes.
+   *
+   * @generated from field: repeated kelda.v1.TornTransaction torn_transactions = 5;
+   */
+  tornTransactions: TornTransaction[];
 };
 
 /**
@@ -488,6 +496,48 @@ export type ListTransactionsResponse = Message<"kelda.v1.ListTransactionsRespons
  */
 export const ListTransactionsResponseSchema: GenMessage<ListTransactionsResponse> = /*@__PURE__*/
   messageDesc(file_kelda_v1_transaction_service, 8);
+
+/**
+ * A committed transaction of which a deletion or a forced recovery has taken a part. Its other parts stay.
+ *
+ * @generated from message kelda.v1.TornTransaction
+ */
+export type TornTransaction = Message<"kelda.v1.TornTransaction"> & {
+  /**
+   * Id.
+   *
+   * @generated from field: string transaction_id = 1;
+   */
+  transactionId: string;
+
+  /**
+   * Time since the broker has noticed it.
+   *
+   * @generated from field: int64 age_ms = 2;
+   */
+  ageMs: bigint;
+
+  /**
+   * The topics that lack its records, and that the caller may describe.
+   *
+   * @generated from field: repeated string topics = 3;
+   */
+  topics: string[];
+
+  /**
+   * The consumer groups that lack its acks or offsets, and that the caller may describe.
+   *
+   * @generated from field: repeated string groups = 4;
+   */
+  groups: string[];
+};
+
+/**
+ * Describes the message kelda.v1.TornTransaction.
+ * Use `create(TornTransactionSchema)` to create a new message.
+ */
+export const TornTransactionSchema: GenMessage<TornTransaction> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_transaction_service, 9);
 
 /**
  * A transaction that has not ended.
@@ -564,7 +614,7 @@ export type TransactionInfo = Message<"kelda.v1.TransactionInfo"> & {
  * Use `create(TransactionInfoSchema)` to create a new message.
  */
 export const TransactionInfoSchema: GenMessage<TransactionInfo> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_transaction_service, 9);
+  messageDesc(file_kelda_v1_transaction_service, 10);
 
 /**
  * Names a transaction to abort. It needs the grant to manage the cluster.
@@ -585,7 +635,7 @@ export type AbortTransactionRequest = Message<"kelda.v1.AbortTransactionRequest"
  * Use `create(AbortTransactionRequestSchema)` to create a new message.
  */
 export const AbortTransactionRequestSchema: GenMessage<AbortTransactionRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_transaction_service, 10);
+  messageDesc(file_kelda_v1_transaction_service, 11);
 
 /**
  * The transaction is aborted.
@@ -600,7 +650,7 @@ export type AbortTransactionResponse = Message<"kelda.v1.AbortTransactionRespons
  * Use `create(AbortTransactionResponseSchema)` to create a new message.
  */
 export const AbortTransactionResponseSchema: GenMessage<AbortTransactionResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_transaction_service, 11);
+  messageDesc(file_kelda_v1_transaction_service, 12);
 
 /**
  * How far a transaction is.
