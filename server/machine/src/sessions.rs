@@ -148,10 +148,10 @@ impl Sessions {
         self.insert_with_room(id, session)
     }
 
-    /// Whether an append was refused for this condition. A writer of keys has given up all writes before a refused one, too.
-    pub(super) fn was_refused(&self, stamp: &SessionStamp, condition: i64) -> bool {
+    /// The refusal of an append for this condition. A writer of keys has given up all writes before a refused one, too.
+    pub(super) fn refusal(&self, stamp: &SessionStamp, condition: i64) -> Option<Refusal> {
         let refusal = self.get(&stamp.id).and_then(|it| it.refusal);
-        refusal.is_some_and(|it| {
+        refusal.filter(|it| {
             (it.epoch, it.sequence, it.condition) == (stamp.epoch, stamp.sequence, condition)
                 || condition < 0 && stamp.epoch < it.epoch
         })
@@ -162,6 +162,7 @@ impl Sessions {
         &mut self,
         stamp: &SessionStamp,
         condition: i64,
+        found_revision: Option<i64>,
         active_ms: i64,
     ) -> Option<Arc<str>> {
         // A refusal neither takes a sequence nor fences an epoch.
@@ -183,6 +184,7 @@ impl Sessions {
                 epoch,
                 sequence,
                 condition,
+                found_revision,
             });
         }
         session.active_ms = active_ms;

@@ -227,6 +227,7 @@ fn the_fullest_partition_fits_into_a_message_to_a_node_that_is_far_behind() {
             epoch: i32::MAX,
             sequence: i64::MAX,
             condition: i64::MIN,
+            found_revision: Some(i64::MAX),
         }),
     };
     let stamp = IdempotencyStamp {

@@ -9,7 +9,7 @@ use kelda_proto::{
     limits::PARTITION_IDEMPOTENCY_KEYS_MAX,
 };
 
-use super::{Effects, Outcome, Partition, Rejection, refused::HEAD_BYTES};
+use super::{Effects, Outcome, Partition, Rejection, offset, refused::HEAD_BYTES};
 
 /// The expected offset of a probe. No log reaches it.
 pub const PROBE_OFFSET: i64 = i64::MAX;
@@ -48,15 +48,19 @@ impl Partition {
             },
             (None, stamp) => stamp.as_ref().and_then(|it| self.known_outcome(it, 1)),
         };
-        known.or(Some(Outcome::Rejected(Rejection::Refused)))
+        known.or(Some(Outcome::Rejected(refused(batch.found_revision))))
     }
 
-    /// Whether another attempt of a batch was refused for the same condition.
-    pub(super) fn was_refused(&self, batch: &BatchHeader) -> bool {
-        match (&batch.session, condition(batch)) {
-            (Some(stamp), Some(condition)) => self.sessions.was_refused(stamp, condition),
-            _ => refusal_stamp(batch).is_some_and(|it| self.keys.get(&it).is_some()),
-        }
+    /// The refusal of another attempt of a batch for the same condition.
+    pub(super) fn earlier_refusal(&self, batch: &BatchHeader) -> Option<Rejection> {
+        let revision = match (&batch.session, condition(batch)) {
+            (Some(stamp), Some(it)) => self.sessions.refusal(stamp, it)?.found_revision,
+            _ => {
+                let stored = self.keys.get(&refusal_stamp(batch)?)?.fingerprint;
+                stored.checked_sub(1).map(u64::cast_signed)
+            }
+        };
+        Some(refused(revision))
     }
 
     /// Counts the bytes of a batch that was not appended, and fences its other attempts if its condition may hold later.
@@ -68,21 +72,27 @@ impl Partition {
         changed_sessions: &mut BTreeSet<Arc<str>>,
         effects: &mut Effects,
     ) {
-        let may_hold_later = match *outcome {
+        let (may_hold_later, revision) = match *outcome {
             Outcome::Appended { .. } | Outcome::Claimed => return,
             Outcome::Rejected(Rejection::UnexpectedOffset { next_offset }) => {
-                batch.expected_offset > Some(next_offset.into())
+                (batch.expected_offset > Some(next_offset.into()), None)
             }
-            other => other == Outcome::Rejected(Rejection::Refused),
+            Outcome::Rejected(Rejection::Refused { revision }) => (true, revision),
+            _ => (false, None),
         };
         self.note_refused(0, bytes.saturating_add(HEAD_BYTES));
         let Some(condition) = condition(batch).filter(|_| may_hold_later) else {
             return;
         };
         if let Some(stamp) = &batch.session {
-            changed_sessions.extend(self.sessions.refuse(stamp, condition, self.state.active_ms));
+            let (found, active_ms) = (revision.map(|it| it.0.cast_signed()), self.state.active_ms);
+            changed_sessions.extend(self.sessions.refuse(stamp, condition, found, active_ms));
             changed_sessions.insert(stamp.id.as_str().into());
-        } else if let Some(stamp) = refusal_stamp(batch).filter(|_| !self.was_refused(batch)) {
+        } else if let Some(mut stamp) =
+            refusal_stamp(batch).filter(|it| self.keys.get(it).is_none())
+        {
+            // The key of a refusal covers the records, so its fingerprint is free for the revision.
+            stamp.fingerprint = revision.map_or(0, |it| it.0.saturating_add(1));
             let (limit, clock_ms) = (
                 PARTITION_IDEMPOTENCY_KEYS_MAX,
                 self.state.idempotency_clock_ms,
@@ -95,6 +105,11 @@ impl Partition {
             }
         }
     }
+}
+
+fn refused(revision: Option<i64>) -> Rejection {
+    let revision = revision.map(offset);
+    Rejection::Refused { revision }
 }
 
 /// Conditions on keys are negative, and offsets are not.

@@ -30,7 +30,7 @@ pub(super) struct Keys {
 /// An `IdempotencyState` in half of its memory.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Request {
-    fingerprint: u64,
+    pub(super) fingerprint: u64,
     canonical_fingerprint: u64,
     pub(super) partition_count: u32,
     clock_ms: i64,

@@ -397,8 +397,8 @@ impl Partition {
             let next_offset = self.next_offset();
             return Err(Rejection::UnexpectedOffset { next_offset });
         }
-        if self.was_refused(batch) {
-            return Err(Rejection::Refused);
+        if let Some(rejection) = self.earlier_refusal(batch) {
+            return Err(rejection);
         }
         // The gap of a forced recovery has no bytes, and must pass.
         if is_locked && bytes > 0 {

@@ -112,7 +112,10 @@ pub enum Rejection {
     StaleCondition,
     /// The condition of this attempt of the write, or of another one, has failed.
     #[error("an attempt of the write was refused for its condition: make a new write")]
-    Refused,
+    Refused {
+        /// The revision that its key had then.
+        revision: Option<Offset>,
+    },
     /// An open stage locks the end of the log, or a key that this may write.
     #[error("a transaction has locked the partition or the key: try again")]
     Locked,

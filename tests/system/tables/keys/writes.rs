@@ -90,10 +90,12 @@ async fn a_late_attempt_of_a_refused_write_is_not_stored_even_after_a_crash() {
         idempotency_key: number.to_string(),
         ..request("b", "worker", Some(Condition::IfAbsent(true)))
     };
+    let mut revisions = Vec::new();
     for (key, write) in [("a", by_writer(1)), ("b", by_key(1))] {
         let revision = put(channel, key, "holder").await.unwrap();
         let details = refused(send(channel, write).await, ErrorReason::RevisionMismatch);
         assert_eq!(details["revision"], revision.to_string());
+        revisions.push(revision.to_string());
         delete(channel, key).await;
     }
     cluster[0].kill();
@@ -102,7 +104,8 @@ async fn a_late_attempt_of_a_refused_write_is_not_stored_even_after_a_crash() {
     let channel = &connect(cluster[0].address()).await;
 
     for (key, [late, next]) in [("a", [1, 2].map(by_writer)), ("b", [1, 2].map(by_key))] {
-        refused(send(channel, late).await, ErrorReason::RevisionMismatch);
+        let details = refused(send(channel, late).await, ErrorReason::RevisionMismatch);
+        assert_eq!(details["revision"], revisions.remove(0));
         refused(get(channel, key).await, ErrorReason::KeyNotFound);
         send(channel, next).await.unwrap();
     }

@@ -65,7 +65,7 @@ async fn a_late_attempt_of_a_refused_transaction_does_not_commit_even_after_a_cr
     cluster[0].kill();
     cluster[0].start();
     cluster.ready().await;
-    refused(send(node, "k").await, reason, "");
+    refused(send(node, "k").await, reason, "conditions[0]");
     assert_eq!(offsets(&send(node, "new").await.unwrap()), [1]);
 }
 

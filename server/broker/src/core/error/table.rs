@@ -60,11 +60,14 @@ pub enum TableError {
         revision: Option<Offset>,
         topic_id: TopicId,
     },
-    /// The condition holds by now.
+    /// The condition holds by now. The revision is that of the first refusal.
     #[error(
         "an attempt of this write was refused for its condition, and that is final: try again with a new idempotency key, or a higher epoch of its session or sequence of its writer"
     )]
-    RefusedBefore { expected_offset: Option<i64> },
+    RefusedBefore {
+        expected_offset: Option<i64>,
+        revision: Option<Offset>,
+    },
     #[error(
         "partition {partition} of topic {topic} no longer has all deletions before offset {horizon}, and this reader is at {offset}: discard what was read, and start again"
     )]
@@ -102,6 +105,7 @@ impl TableError {
             Self::KeyNotFound { .. } => ErrorReason::KeyNotFound,
             Self::RefusedBefore {
                 expected_offset: Some(_),
+                ..
             } => ErrorReason::ExpectedOffsetMismatch,
             Self::RevisionMismatch { .. } | Self::RefusedBefore { .. } => {
                 ErrorReason::RevisionMismatch
@@ -153,8 +157,14 @@ impl TableError {
                 .fold(say().with("topic_id", topic_id), |reply, it| {
                     reply.with("revision", it)
                 }),
-            Self::RefusedBefore { expected_offset } => {
-                expected_offset.iter().fold(say(), |reply, it| {
+            Self::RefusedBefore {
+                expected_offset,
+                revision,
+            } => {
+                let reply = revision
+                    .iter()
+                    .fold(say(), |reply, it| reply.with("revision", it));
+                expected_offset.iter().fold(reply, |reply, it| {
                     reply.with("expected_offset", it).with("next_offset", it)
                 })
             }

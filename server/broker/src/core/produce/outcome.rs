@@ -172,7 +172,11 @@ pub(super) fn explain(
             }
         }
         Rejection::StaleSchema => SchemaError::Changed.into(),
-        Rejection::Refused => TableError::RefusedBefore { expected_offset }.into(),
+        Rejection::Refused { revision } => TableError::RefusedBefore {
+            expected_offset,
+            revision,
+        }
+        .into(),
         Rejection::StaleCondition => Error::NotReady,
         Rejection::Locked => TransactionError::Conflict.into(),
         // The other limits are shared, so they pass when other transactions end.

@@ -6,7 +6,7 @@ use proptest::{collection::vec, prelude::*};
 use super::*;
 use crate::partition::stages::StepEntry;
 
-const REFUSED: Outcome = Outcome::Rejected(Rejection::Refused);
+const REFUSED: Outcome = Outcome::Rejected(Rejection::Refused { revision: None });
 const IF_ABSENT: i64 = -1;
 
 /// Each entry is followed by a restart from a snapshot.
@@ -55,6 +55,26 @@ fn a_refusal_keeps_out_the_same_write_only_and_yields_to_a_stored_one() {
         assert_eq!(send(partition, put(&identity, -5)), appended(0, 1));
         let repeat = send(partition, refusal(&identity));
         assert!(matches!(repeat, Outcome::Duplicate { .. }), "{repeat:?}");
+    }
+}
+
+#[test]
+fn a_late_attempt_hears_of_the_revision_that_the_refusal_has_found() {
+    for identity in identities() {
+        let partition = &mut Partition::new();
+        let refusal = BatchHeader {
+            found_revision: Some(0),
+            ..refusal(&identity)
+        };
+        let revision = Some(Offset(0));
+        let expected = Outcome::Rejected(Rejection::Refused { revision });
+        for attempt in [
+            refusal,
+            put(&identity, IF_ABSENT),
+            put(&identity, IF_ABSENT),
+        ] {
+            assert_eq!(send(partition, attempt), expected);
+        }
     }
 }
 

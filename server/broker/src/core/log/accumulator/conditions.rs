@@ -80,7 +80,7 @@ impl Inner {
         write: Pending,
         revision: Option<Offset>,
         end: Offset,
-    ) -> Option<(Pending, Box<Error>)> {
+    ) -> Option<(Pending, Option<Offset>)> {
         let first = match (&write.session, &write.idempotency) {
             (Some(session), _) => self
                 .raft_group
@@ -97,7 +97,7 @@ impl Inner {
         match first {
             Some(outcome) => write.respond(placed(outcome, 0)),
             None if may_hold_later && write.may_repeat() && self.raft_group.notes_refusals() => {
-                return Some((write, Box::new(mismatch)));
+                return Some((write, revision));
             }
             None => write.fail(Failure::Broker(Box::new(mismatch))),
         }

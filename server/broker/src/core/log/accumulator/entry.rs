@@ -18,7 +18,7 @@ use kelda_types::{Offset, TopicId};
 
 use super::queue::Taken;
 use crate::{
-    Error,
+    TableError,
     log::{
         note_history,
         pending::{Failure, Pending, placed},
@@ -48,8 +48,8 @@ pub(super) struct Proposed {
     part: usize,
     /// Records of the part in front of this batch's.
     records_before: u64,
-    /// Why its condition has failed. The entry then lacks its records.
-    refusal: Option<Box<Error>>,
+    /// Its condition has failed, so the entry lacks its records.
+    is_refusal: bool,
 }
 
 /// What became of an entry.
@@ -88,17 +88,18 @@ impl Entry {
                 pending,
                 part,
                 records_before,
-                refusal: None,
+                is_refusal: false,
             });
         }
-        for (pending, error) in taken.refused {
+        for (pending, revision) in taken.refused {
             let mut refusal = Open::new(&pending, None, notes_refusals);
             refusal.header.is_refused = true;
+            refusal.header.found_revision = revision.map(i64::from);
             proposed.push(Proposed {
                 pending,
                 part: open.len(),
                 records_before: 0,
-                refusal: Some(error),
+                is_refusal: true,
             });
             open.push(refusal);
         }
@@ -137,7 +138,7 @@ impl Entry {
                 pending,
                 part: batches.len(),
                 records_before: 0,
-                refusal: None,
+                is_refusal: false,
             });
         }
         let (command, parts) = entry.finish();
@@ -193,6 +194,7 @@ impl Open {
                 source: None,
                 key_condition: fenced.map(encode_condition),
                 is_refused: false,
+                found_revision: None,
             },
             parts: Vec::new(),
             bytes: 0,
@@ -305,8 +307,10 @@ pub(super) async fn respond(
                 gaps.push((batch.pending, *gap));
                 continue;
             }
-            Some(Outcome::Rejected(Rejection::Refused)) if let Some(error) = batch.refusal => {
-                Err(Failure::Broker(error))
+            Some(Outcome::Rejected(Rejection::Refused { revision })) if batch.is_refusal => {
+                let (revision, topic_id) = (*revision, topic);
+                let mismatch = TableError::RevisionMismatch { revision, topic_id };
+                Err(Failure::Broker(Box::new(mismatch.into())))
             }
             Some(outcome) => placed(*outcome, batch.records_before),
             None => Err(Failure::Propose(ProposeError::Indefinite)),

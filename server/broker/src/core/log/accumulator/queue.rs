@@ -9,7 +9,7 @@ use super::{
     locks::Needed,
     steps::{Step, Steps},
 };
-use crate::{Error, log::pending::Pending};
+use crate::log::pending::Pending;
 
 /// An entry is closed when it has this many bytes; a larger batch is an entry of its own.
 pub(super) const ENTRY_BYTES: usize = 1 << 20;
@@ -57,8 +57,8 @@ pub(super) struct Queued {
 pub(super) struct Taken {
     pub(super) term: u64,
     pub(super) batches: Vec<Pending>,
-    /// Writes whose condition has failed, with the errors that they get once their refusal is committed.
-    pub(super) refused: Vec<(Pending, Box<Error>)>,
+    /// Writes whose condition has failed, with the revisions of their keys. They fail once their refusal is committed.
+    pub(super) refused: Vec<(Pending, Option<Offset>)>,
     /// The conditions on their keys hold for the records before this offset.
     pub(super) checked_end: Option<Offset>,
     /// No stage up to this number locks their keys.

@@ -222,6 +222,7 @@ impl Commit {
             key: Some(claim.key.clone()),
             end_time_ms: tenure.now_ms(),
             response: Some(response),
+            failed: None,
         };
         let changes = vec![
             RowChange::delete(decision_key(id)),

@@ -14,8 +14,8 @@ use kelda_machine::{
 };
 use kelda_proto::{
     internal::v1::{
-        GroupReceipt, PartitionReceipt, PartitionShare, StoredOutcome, TransactionId,
-        TransactionKey, TransactionPlan, TransactionStages, TransactionSummary,
+        FailedCondition, GroupReceipt, PartitionReceipt, PartitionShare, StoredOutcome,
+        TransactionId, TransactionKey, TransactionPlan, TransactionStages, TransactionSummary,
         share_condition::Demand,
     },
     v1::{ErrorReason, TransactResponse},
@@ -26,8 +26,8 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use super::{Open, Tenure, commit::Commit, results, rows::FULL};
-use crate::{Error, TableError, TransactionError, random, tenure::ASK_AGAIN};
+use super::{Open, Tenure, commit::Commit, results, rows::FULL, tenure::decode};
+use crate::{Error, TableError, TransactionError, contract::offset, random, tenure::ASK_AGAIN};
 
 /// A transaction that is not staged by then is aborted.
 pub(crate) const STAGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -148,19 +148,18 @@ impl Tenure {
     ) -> Result<(Open, TransactionStages), Error> {
         let hash = [&key.hash[..], &key.fingerprint.to_be_bytes()].concat();
         let row = outcome_key(&hash);
-        match (staged, self.row(&row).is_some()) {
-            (Ok((open, stages)), true) => {
+        match (staged, self.row(&row)) {
+            (Ok((open, stages)), Some(refusal)) => {
                 let id = open.id();
                 drop(open);
                 self.discard(id, &stages).await;
-                let first = plan.partitions.iter().find_map(|it| it.conditions.first());
-                let expected_offset = match first.and_then(|it| it.demand) {
-                    Some(Demand::EndOffset(offset)) => Some(offset),
-                    _ => None,
-                };
-                Err(TableError::RefusedBefore { expected_offset }.into())
+                Err(refused_before(
+                    plan,
+                    decode::<StoredOutcome>(&refusal)?.failed,
+                ))
             }
-            (Err(error), false) if may_hold_later(&error, plan) => {
+            (Err(error), None) if let Some(failed) = may_hold_later(&error, plan) => {
+                let is_known = self.host.lookup.catalog().protocol() >= FOURTH;
                 let outcome = StoredOutcome {
                     key: Some(TransactionKey {
                         hash: hash.into(),
@@ -168,6 +167,7 @@ impl Tenure {
                     }),
                     end_time_ms: self.now_ms(),
                     response: Some(TransactResponse::default()),
+                    failed: is_known.then_some(failed),
                 };
                 let put = RowChange::put(row, outcome.encode_to_vec());
                 self.write_when_it_fits(vec![put]).await?;
@@ -252,19 +252,41 @@ fn is_conflict(error: &Error) -> bool {
     error.reason() == ErrorReason::TransactionConflict
 }
 
-/// Whether an error names a failed condition that later writes can make true. Offsets and revisions only rise.
-fn may_hold_later(error: &Error, plan: &TransactionPlan) -> bool {
+/// The failed condition that an error names, if later writes can make it true. Offsets and revisions only rise.
+fn may_hold_later(error: &Error, plan: &TransactionPlan) -> Option<FailedCondition> {
     let (reply, item) = (error.reply(), error.item());
     let mut conditions = plan.partitions.iter().flat_map(|it| &it.conditions);
-    let failed = conditions.find(|it| item == Some(format!("conditions[{}]", it.item)));
-    match (error.reason(), failed.and_then(|it| it.demand)) {
-        (ErrorReason::ExpectedOffsetMismatch, Some(Demand::EndOffset(wanted))) => {
+    let failed = conditions.find(|it| item == Some(format!("conditions[{}]", it.item)))?;
+    let found_revision = reply.get("revision");
+    let may_hold = match (error.reason(), failed.demand?) {
+        (ErrorReason::ExpectedOffsetMismatch, Demand::EndOffset(wanted)) => {
             reply.get("next_offset") < Some(wanted)
         }
-        (ErrorReason::RevisionMismatch, Some(Demand::KeyCondition(wanted))) => {
-            wanted.revision.is_none() || reply.get("revision") < wanted.revision
+        (ErrorReason::RevisionMismatch, Demand::KeyCondition(wanted)) => {
+            wanted.revision.is_none() || found_revision < wanted.revision
         }
         _ => false,
+    };
+    may_hold.then_some(FailedCondition {
+        item: failed.item,
+        found_revision,
+    })
+}
+
+/// The error of an attempt whose conditions hold too late. A refusal during an upgrade has not stored its condition.
+fn refused_before(plan: &TransactionPlan, failed: Option<FailedCondition>) -> Error {
+    let mut conditions = plan.partitions.iter().flat_map(|it| &it.conditions);
+    let condition = conditions.find(|it| failed.is_none_or(|failed| failed.item == it.item));
+    let error = Error::from(TableError::RefusedBefore {
+        expected_offset: match condition.and_then(|it| it.demand) {
+            Some(Demand::EndOffset(offset)) => Some(offset),
+            _ => None,
+        },
+        revision: failed.and_then(|it| it.found_revision).map(offset),
+    });
+    match failed {
+        Some(failed) => error.in_item(format!("conditions[{}]", failed.item)),
+        None => error,
     }
 }
 
