@@ -230,8 +230,8 @@ class Suites(unittest.TestCase):
     def test_the_tiers_have_every_step(self):
         in_tiers = {step.name for step in self.plan.needed(["test-all"])}
         left = {name for name, step in self.plan.steps.items() if step.run} - in_tiers
-        # The first three repeat other steps' tests, and the last needs an idle machine.
-        self.assertEqual(left, {"rolling", "s3", "linearizability", "connect-conformance", "planted"})
+        # The first four repeat other steps' tests, and the last needs an idle machine.
+        self.assertEqual(left, {"rolling", "s3", "clouds", "linearizability", "connect-conformance", "planted"})
 
     def in_ci(self, *changed):
         steps = self.plan.needed(["test-changed"])
