@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from pathlib import Path
 
@@ -24,7 +25,8 @@ def parts(plan: Plan, name: str) -> set[str]:
 
 
 def cpu_seconds(plan: Plan, rows: dict[str, Cost], name: str) -> float:
-    return sum(rows[it].cpu_seconds for it in parts(plan, name) if it in rows)
+    # A set has another order in each process, and a plain sum could then round to another second.
+    return math.fsum(rows[it].cpu_seconds for it in parts(plan, name) if it in rows)
 
 
 def scaled(plan: Plan, rows: dict[str, Cost]) -> dict[str, float]:
