@@ -1,7 +1,7 @@
 //! `kelda cluster recover-partitions`.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io::{self, IsTerminal as _},
     time::Duration,
 };
@@ -39,7 +39,7 @@ const COMMITS_INTERVAL: Duration = Duration::from_millis(100);
 /// replicas of these partitions. The catalog must have a leader; otherwise see `kelda cluster recover`. After an interruption,
 /// run it again. It also takes any partition that has had no leader for a minute, and replaces a damaged partition of
 /// __transactions~state, whose nodes keep running. A tiered partition also keeps its uploaded records, with or without a survivor.
-/// If a transaction that was still committing has lost its records, the command names it and exits with 6.
+/// If a call of Transact that was still committing has lost its records, the command names it and exits with 6.
 ///
 /// JSON: an array of objects with topic, topic_id, partition, lost_node_ids, survivor_id (null if no replica is left),
 /// kept_end_offset, kept_append_time_ms, recovery_count.
@@ -88,18 +88,10 @@ impl RecoverPartitions {
             ask(&count)?;
         }
         let began = Instant::now();
-        let calls = stream::iter(&lost).map(|it| cluster.recover_partition(it));
-        let called = calls.buffer_unordered(AT_ONCE).try_collect::<()>().await;
-        called.map_err(|error| {
-            Failure::from(error).context("not all partitions are recovered; run the command again")
-        })?;
-        if !matches!(
-            timeout(options.timeout, get_leaders(client, &lost)).await,
-            Ok(Ok(true))
-        ) {
-            return Err(Failure::failed(
-                "the recovery is ordered, but not all partitions have a leader yet: see kelda cluster health --wait, and for a tiered one the log of its node",
-            ));
+        if let Err(failure) = recover(client, &lost, options.timeout).await {
+            // The next run takes only the other partitions, and would not name these.
+            name_torn(&torn_since(client, began).await);
+            return Err(failure);
         }
         write_stderr(&format!(
             "recovered {count}; remove any dead nodes with kelda cluster remove NODE --force"
@@ -113,16 +105,33 @@ impl RecoverPartitions {
     }
 }
 
+async fn recover(client: &Client, lost: &[LostPartition], limit: Duration) -> Result<(), Failure> {
+    let cluster = client.cluster();
+    let calls = stream::iter(lost).map(|it| cluster.recover_partition(it));
+    let called = calls.buffer_unordered(AT_ONCE).try_collect::<()>().await;
+    called.map_err(|error| {
+        Failure::from(error).context("not all partitions are recovered; run the command again")
+    })?;
+    match timeout(limit, get_leaders(client, lost)).await {
+        Ok(Ok(true)) => Ok(()),
+        _ => Err(Failure::failed(
+            "the recovery is ordered, but not all partitions have a leader yet: see kelda cluster health --wait, and for a tiered one the log of its node",
+        )),
+    }
+}
+
 /// Waits for the transactions that are committing now. Other lost partitions may hold them up, so the wait has an end.
 async fn torn_since(client: &Client, began: Instant) -> Vec<TornTransaction> {
-    let (led, mut torn) = (Instant::now(), Vec::new());
+    let (led, mut torn) = (Instant::now(), BTreeMap::new());
     let waiting = async {
         loop {
             let age_ms_min = led.elapsed().as_millis() as i64;
             let listed = client.list_transactions(ListTransactionsRequest { age_ms_min });
             let listed = listed.await?;
-            torn = listed.torn_transactions;
-            torn.retain(|it| it.age_ms <= began.elapsed().as_millis() as i64);
+            // A home forgets them when its leader changes, so an earlier answer may have more.
+            let new = listed.torn_transactions.into_iter();
+            let new = new.filter(|it| it.age_ms <= began.elapsed().as_millis() as i64);
+            torn.extend(new.map(|it| (it.transaction_id.clone(), it)));
             let mut states = listed.transactions.iter().map(|it| it.state());
             if listed.unavailable_partitions.is_empty()
                 && states.all(|it| it != TransactionState::Committing)
@@ -139,14 +148,18 @@ async fn torn_since(client: &Client, began: Instant) -> Vec<TornTransaction> {
             "not all transactions are known to have ended, so further ones may be torn: see kelda transaction list",
         ),
     }
-    torn
+    torn.into_values().collect()
+}
+
+fn name_torn(torn: &[TornTransaction]) {
+    torn.iter().for_each(|it| write_stderr(&describe_torn(it)));
 }
 
 fn report_torn(torn: &[TornTransaction]) -> Result<(), Failure> {
     if torn.is_empty() {
         return Ok(());
     }
-    torn.iter().for_each(|it| write_stderr(&describe_torn(it)));
+    name_torn(torn);
     let count = counted(torn.len(), "committed transaction");
     let message = format!("the recovery has torn {count}; the other parts stay");
     Err(Failure::new(Exit::Damaged, message))

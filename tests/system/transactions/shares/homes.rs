@@ -106,21 +106,22 @@ async fn a_commit_that_waits_is_listed_and_counts_as_torn_when_its_topic_is_dele
     );
 }
 
-#[tokio::test]
-async fn a_forced_recovery_names_the_transaction_that_has_lost_its_records_and_exits_with_6() {
+/// Kills the only replica of `right` while a commit to it and to `left` waits for a lock. Returns the cluster, a running node, the
+/// lock, and the line that names the transaction.
+async fn lose_part_of_commit(locked: &str) -> (Cluster, usize, Share, String) {
     let mut cluster = Cluster::start_with(&[["--rebalance-interval=1h"]; 3]).await;
     cluster.create_topic("left", 1, 3).await;
     cluster.create_topic("right", 1, 1).await;
-    let both = || appending(["left", "right"].map(|it| append(it, 0, &["v"])));
     let lost = cluster.leader("right", 0, None).await;
     let at = (lost + 1) % 3;
+    let both = || appending(["left", "right"].map(|it| append(it, 0, &["v"])));
     let node = support::cluster::channel(cluster[at].address());
     eventually("a transaction commits", async || {
         transact(&node, both()).await.ok()
     })
     .await;
     operator::at_rest(&cluster, at).await;
-    let lock = Share::new(&cluster.topic(at, "right").await, 1, record("lock"), true);
+    let lock = Share::new(&cluster.topic(at, locked).await, 1, record("lock"), true);
     lock.step_in(&cluster, at, None, Step::Stage(true)).await;
     let service = TransactionServiceClient::new(node.clone());
     let committing = eventually("the next one waits for the lock", async || {
@@ -129,36 +130,52 @@ async fn a_forced_recovery_names_the_transaction_that_has_lost_its_records_and_e
         let mut all = listed.into_inner().transactions.into_iter();
         all.find(|it| it.state() == v1::TransactionState::Committing)
     });
-    let id = join(transact(&node, both()), committing)
-        .await
-        .1
-        .transaction_id;
+    let (_, waiting) = join(transact(&node, both()), committing).await;
     cluster[lost].kill();
-
-    let run = async |line: &str| {
-        let mut command = cluster[at].options.command();
-        command.args(line.split(' '));
-        command.args([
-            "--timeout=1m",
-            &format!("--server={}", cluster[at].address()),
-        ]);
-        let output = tokio::task::spawn_blocking(move || command.output());
-        let output = output.await.unwrap().unwrap();
-        (
-            output.status.code(),
-            String::from_utf8(output.stderr).unwrap(),
-        )
-    };
+    let id = waiting.transaction_id;
     let named = format!("transaction {id} lost its part in topic right\n");
+    (cluster, at, lock, named)
+}
+
+/// The exit code and the standard error of a command.
+async fn run(cluster: &Cluster, at: usize, line: &str) -> (Option<i32>, String) {
+    let mut command = cluster[at].options.command();
+    command.args(line.split(' '));
+    command.args([
+        "--timeout=1m",
+        &format!("--server={}", cluster[at].address()),
+    ]);
+    let output = tokio::task::spawn_blocking(move || command.output());
+    let output = output.await.unwrap().unwrap();
+    let said = String::from_utf8(output.stderr).unwrap();
+    (output.status.code(), said)
+}
+
+#[tokio::test]
+async fn a_forced_recovery_names_the_transaction_that_has_lost_its_records_and_exits_with_6() {
+    let (cluster, at, _, named) = lose_part_of_commit("right").await;
     for (line, expected) in [
         ("cluster recover-partitions --yes", 6),
         ("transaction list", 0),
     ] {
-        let (code, said) = run(line).await;
+        let (code, said) = run(&cluster, at, line).await;
         assert!(
             code == Some(expected) && said.contains(&named),
             "{code:?} {said}"
         );
         assert_eq!(said.matches("lost its part").count(), 1, "{said}");
     }
+}
+
+#[tokio::test]
+async fn a_forced_recovery_that_undoes_a_publish_tears_the_commit_that_waits_elsewhere() {
+    let (cluster, at, lock, named) = lose_part_of_commit("left").await;
+    let (_, said) = run(&cluster, at, "cluster recover-partitions --yes").await;
+    assert!(said.contains("further ones may be torn"), "{said}");
+    lock.step_in(&cluster, at, None, Step::Drop(true)).await;
+    eventually("the commit ends as torn", async || {
+        let (_, said) = run(&cluster, at, "transaction list").await;
+        said.contains(&named).then_some(())
+    })
+    .await;
 }

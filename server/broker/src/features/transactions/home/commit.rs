@@ -109,6 +109,7 @@ impl Commit {
         caller: oneshot::Sender<Outcome>,
     ) {
         let (id, mut starts) = (self.open.id(), Starts::new());
+        let mut recoveries = tenure.recoveries_of(&self.stages);
         let mut next = tenure.running.locked().step(id);
         while let Some(step) = next {
             if step == Step::PublishPartitions && self.open.pass.is_none() {
@@ -122,9 +123,15 @@ impl Commit {
                         return;
                     }
                 }
-                Step::PublishPartitions => starts = self.publish_partitions(&tenure).await,
+                Step::PublishPartitions => starts = self.publish_partitions(&tenure, None).await,
                 Step::PublishGroups => {
                     self.publish_groups(&tenure, &starts).await;
+                    // A forced recovery may have undone one publish while another waited.
+                    while tenure.recoveries_of(&self.stages) > recoveries {
+                        recoveries = tenure.recoveries_of(&self.stages);
+                        let again = self.publish_partitions(&tenure, Some(&starts)).await;
+                        starts.extend(again);
+                    }
                     self.open.pass = None;
                     *tenure.last_commit.locked() = Instant::now();
                 }
@@ -165,10 +172,14 @@ impl Commit {
         }
     }
 
-    async fn publish_partitions(&self, tenure: &Tenure) -> Starts {
+    /// Publishes all stages, or only those that were published before.
+    async fn publish_partitions(&self, tenure: &Tenure, before: Option<&Starts>) -> Starts {
         let (id, participants) = (self.open.id(), &tenure.host.participants);
         let publishing = self.stages.partitions.iter().map(|receipt| async move {
             let place = receipt.place.as_ref()?;
+            if before.is_some_and(|it| !it.contains_key(&(place.topic_id, place.partition))) {
+                return None;
+            }
             match until_done(id, || participants.publish(id, place, receipt.stage)).await {
                 Published::At {
                     base_offset,
@@ -177,7 +188,7 @@ impl Commit {
                     (place.topic_id, place.partition),
                     (base_offset, append_time_ms),
                 )),
-                Published::Unknown if !receipt.has_records || !tenure.was_recovered(place) => None,
+                Published::Unknown if !tenure.was_recovered(receipt) => None,
                 Published::Unknown | Published::TopicDeleted => {
                     tenure.note_torn(id, Lost::Topic(&place.topic));
                     None

@@ -8,6 +8,7 @@ use std::{
 
 use futures::future::{join, join_all};
 use kelda_machine::{
+    catalog::Catalog,
     protocol::FOURTH,
     table,
     transaction::{RowChange, outcome_key},
@@ -26,7 +27,9 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
-use super::{Open, Tenure, commit::Commit, results, rows::FULL, tenure::decode};
+use super::{
+    Open, Tenure, commit::Commit, results, rows::FULL, tenure::decode, torn::recovery_count,
+};
 use crate::{Error, TableError, TransactionError, contract::offset, random, tenure::ASK_AGAIN};
 
 /// A transaction that is not staged by then is aborted.
@@ -108,7 +111,7 @@ impl Tenure {
             (0..plan.partitions.len()).filter(|at| !plan.partitions[*at].conditions.is_empty());
         let mut contended =
             Some(BTreeSet::from_iter(tested)).filter(|it| has_claim || !it.is_empty());
-        let mut stages = unnumbered(plan, self.host.lookup.catalog().protocol());
+        let mut stages = unnumbered(plan, &self.host.lookup.catalog());
         loop {
             // Each attempt has its own id, so the late abort of one cannot hit the next.
             let mut open = self.begin(summary(plan, begin_time_ms));
@@ -299,11 +302,13 @@ fn numbers(staged: Vec<Result<u64, Error>>) -> Result<Vec<u64>, Error> {
     }
 }
 
-fn unnumbered(plan: &TransactionPlan, protocol: u32) -> TransactionStages {
+fn unnumbered(plan: &TransactionPlan, catalog: &Catalog) -> TransactionStages {
     let partitions = plan.partitions.iter().map(|it| PartitionReceipt {
         place: it.place.clone(),
         stage: 0,
-        has_records: protocol >= FOURTH && !it.batches.is_empty(),
+        recovery_count: (it.place.as_ref())
+            .filter(|_| catalog.protocol() >= FOURTH && !it.batches.is_empty())
+            .map(|place| recovery_count(catalog, place)),
     });
     let groups = plan.groups.iter().map(|it| GroupReceipt {
         group: it.group.clone(),

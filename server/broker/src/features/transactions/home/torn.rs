@@ -2,9 +2,9 @@
 
 use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 
-use kelda_machine::transaction::format_id;
+use kelda_machine::{catalog::Catalog, transaction::format_id};
 use kelda_proto::{
-    internal::v1::{SharePlace, TransactionId},
+    internal::v1::{PartitionReceipt, SharePlace, TransactionId, TransactionStages},
     v1::TornTransaction,
 };
 use kelda_types::{PartitionNumber, lock::Locked as _};
@@ -62,10 +62,23 @@ impl Tenure {
     }
 
     /// Only a forced recovery takes a stage away. Elsewhere, a partition that knows none has published it long ago.
-    pub(super) fn was_recovered(&self, place: &SharePlace) -> bool {
-        let catalog = self.host.lookup.catalog();
-        let topic = catalog.topic(&place.topic);
-        let placed = topic.and_then(|it| it.partition(PartitionNumber(place.partition)));
-        placed.is_some_and(|it| it.recovery.count > 0)
+    pub(super) fn was_recovered(&self, receipt: &PartitionReceipt) -> bool {
+        let staged = receipt.place.as_ref().zip(receipt.recovery_count);
+        staged.is_some_and(|(place, count)| {
+            recovery_count(&self.host.lookup.catalog(), place) > count
+        })
     }
+
+    /// How many forced recoveries the partitions of these stages have had.
+    pub(super) fn recoveries_of(&self, stages: &TransactionStages) -> u32 {
+        let catalog = self.host.lookup.catalog();
+        let places = stages.partitions.iter().filter_map(|it| it.place.as_ref());
+        places.map(|it| recovery_count(&catalog, it)).sum()
+    }
+}
+
+pub(super) fn recovery_count(catalog: &Catalog, place: &SharePlace) -> u32 {
+    let topic = catalog.topic(&place.topic);
+    let placed = topic.and_then(|it| it.partition(PartitionNumber(place.partition)));
+    placed.map_or(0, |it| it.recovery.count)
 }
