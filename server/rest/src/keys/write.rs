@@ -149,7 +149,6 @@ impl WriteKey {
                 Condition::IfRevision(NO_REVISION)
             }
             ErrorReason::RevisionMismatch => {
-                // An earlier attempt was refused, and that is final.
                 let Some(topic_id) = status::number(refusal, "topic_id") else {
                     return Some(failed(refusal, None));
                 };

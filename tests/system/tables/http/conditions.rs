@@ -134,9 +134,11 @@ async fn the_repeat_of_a_refused_write_stays_refused_when_its_condition_holds() 
             .header("if-none-match", "*")
             .header("idempotency-key", key)
     };
-    expect(put("first"), 412).await;
+    let first = expect(put("first"), 412).await;
     expect(table.request("DELETE", KEY), 200).await;
-    assert!(expect(put("first"), 412).await.text().contains("final"));
+    let repeat = expect(put("first"), 412).await;
+    assert!(repeat.text().contains("final"));
+    assert_eq!(etag(&repeat), etag(&first));
     expect(put("second"), 201).await;
 }
 

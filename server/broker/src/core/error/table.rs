@@ -67,6 +67,8 @@ pub enum TableError {
     RefusedBefore {
         expected_offset: Option<i64>,
         revision: Option<Offset>,
+        /// Only for a write to a key.
+        topic_id: Option<TopicId>,
     },
     #[error(
         "partition {partition} of topic {topic} no longer has all deletions before offset {horizon}, and this reader is at {offset}: discard what was read, and start again"
@@ -160,10 +162,14 @@ impl TableError {
             Self::RefusedBefore {
                 expected_offset,
                 revision,
+                topic_id,
             } => {
                 let reply = revision
                     .iter()
                     .fold(say(), |reply, it| reply.with("revision", it));
+                let reply = topic_id
+                    .iter()
+                    .fold(reply, |reply, it| reply.with("topic_id", it));
                 expected_offset.iter().fold(reply, |reply, it| {
                     reply.with("expected_offset", it).with("next_offset", it)
                 })

@@ -11,7 +11,7 @@ use kelda_machine::{
 };
 use kelda_proto::internal::v1::{IdempotencyStamp, KeyCondition, SessionStamp, TransactionId};
 use kelda_telemetry::Trace;
-use kelda_types::PartitionNumber;
+use kelda_types::{PartitionNumber, TopicId};
 use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
     time::Instant,
@@ -119,6 +119,7 @@ impl PendingBatch {
         outcome.map_err(|failure| {
             explain(
                 (&self.topic.name, self.number),
+                self.topic.id,
                 failure,
                 conditions.session.as_ref(),
                 conditions.expected_offset,
@@ -129,6 +130,7 @@ impl PendingBatch {
 
 pub(super) fn explain(
     place: (&str, PartitionNumber),
+    topic_id: TopicId,
     failure: Failure,
     session: Option<&SessionStamp>,
     expected_offset: Option<i64>,
@@ -175,6 +177,7 @@ pub(super) fn explain(
         Rejection::Refused { revision } => TableError::RefusedBefore {
             expected_offset,
             revision,
+            topic_id: expected_offset.is_none().then_some(topic_id),
         }
         .into(),
         Rejection::StaleCondition => Error::NotReady,

@@ -193,6 +193,7 @@ fn refusal(log: &Log, outcome: StepOutcome) -> Error {
     };
     explain(
         (&log.topic, log.number),
+        log.topic_id,
         Failure::Rejected(rejection),
         None,
         None,

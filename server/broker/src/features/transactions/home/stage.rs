@@ -286,6 +286,7 @@ fn refused_before(plan: &TransactionPlan, failed: Option<FailedCondition>) -> Er
             _ => None,
         },
         revision: failed.and_then(|it| it.found_revision).map(offset),
+        topic_id: None,
     });
     match failed {
         Some(failed) => error.in_item(format!("conditions[{}]", failed.item)),
