@@ -54,7 +54,14 @@ impl Partition {
     /// The refusal of another attempt of a batch for the same condition.
     pub(super) fn earlier_refusal(&self, batch: &BatchHeader) -> Option<Rejection> {
         let revision = match (&batch.session, condition(batch)) {
-            (Some(stamp), Some(it)) => self.sessions.refusal(stamp, it)?.found_revision,
+            (Some(stamp), Some(it)) => match self.sessions.refusal(stamp, it)? {
+                // That write may be of another key, so its revision says nothing of this one.
+                later if later.epoch > stamp.epoch => {
+                    let current_epoch = later.epoch;
+                    return Some(Rejection::Fenced { current_epoch });
+                }
+                same => same.found_revision,
+            },
             _ => {
                 let stored = self.keys.get(&refusal_stamp(batch)?)?.fingerprint;
                 stored.checked_sub(1).map(u64::cast_signed)

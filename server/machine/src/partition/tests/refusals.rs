@@ -84,7 +84,8 @@ fn the_next_refusal_of_a_writer_keeps_the_last_one_in_force() {
     for epoch in [1, 2, 1] {
         assert_eq!(send(partition, refusal(&writer(epoch))), REFUSED);
     }
-    for (epoch, expected) in [(1, REFUSED), (2, REFUSED), (3, appended(0, 1))] {
+    let fenced = Outcome::Rejected(Rejection::Fenced { current_epoch: 2 });
+    for (epoch, expected) in [(1, fenced), (2, REFUSED), (3, appended(0, 1))] {
         assert_eq!(send(partition, put(&writer(epoch), IF_ABSENT)), expected);
     }
 }
