@@ -53,6 +53,7 @@ impl Base {
             restored: RestoredBase {
                 tombstone_horizon: known.tombstone_horizon,
                 time_ms: 0,
+                has_size_limit: known.record_bytes > 0,
             },
             is_begun: state.base.or(state.pass).is_some(),
             carries: Vec::new(),
@@ -62,6 +63,8 @@ impl Base {
         let is_current = has_state
             && walked.snapshot_end <= base.end.max(walked.log_start)
             && state.base.is_none_or(|it| first <= it.first_index);
+        // Otherwise nothing tells how the old base counted.
+        base.restored.has_size_limit |= !is_current;
         let end_max = if walked.knows_end(log) {
             walked.end
         } else {
@@ -80,6 +83,7 @@ impl Base {
                 // Readers have not seen the results of later passes.
                 Some(Command::StartPass(_)) if is_current && is_whole => break,
                 _ if is_current && state.pass.is_some_and(|it| it.first_index <= index.0) => break,
+                Some(Command::StartPass(it)) => base.restored.has_size_limit |= it.record_bytes > 0,
                 Some(Command::Carry(carry)) if carry.end_offset.cast_unsigned() <= end_max => {
                     is_whole |= carry.end_offset == known.end_offset;
                     base.add(index, carry);
@@ -96,6 +100,7 @@ impl Base {
         let restored = &mut self.restored;
         restored.tombstone_horizon = restored.tombstone_horizon.max(carry.tombstone_horizon);
         restored.time_ms = restored.time_ms.max(carry.time_ms);
+        restored.has_size_limit |= carry.record_bytes > 0;
         self.end = self.end.max(carry.end_offset.cast_unsigned());
         self.is_begun = true;
         self.carries.push((index, carry));

@@ -7,7 +7,7 @@ use kelda_proto::{
     batch::{self, Error, Rules, queue_fields, sparse, value_of},
     internal::v1::{SparseBatch, partition_command::Carry},
     limits::BATCH_BYTES_MAX,
-    v1::StoredBatch,
+    v1::{Compression, StoredBatch},
 };
 use prost::Message as _;
 
@@ -18,6 +18,9 @@ pub struct RestoredBase {
     pub tombstone_horizon: i64,
     /// The age of its tombstones counts from this time.
     pub time_ms: i64,
+    /// Whether retention limits its size. The old base may have counted as its records did before a pass gave them LZ4, so this one
+    /// counts as if it had zstd.
+    pub has_size_limit: bool,
 }
 
 impl RestoredBase {
@@ -49,6 +52,13 @@ impl RestoredBase {
                 value_of(record).is_none() && queue_fields(record).key.is_some();
         })?;
         drop(times);
+        if self.has_size_limit {
+            let records =
+                batch::decompress(packed.compression(), &packed.records, BATCH_BYTES_MAX)?;
+            let count = carry.record_count as usize;
+            let repacked = batch::pack_encoded(&records, count, Compression::Zstd)?;
+            carry.record_bytes = repacked.records.len() as u64;
+        }
         let mut append_time_deltas_ms = stored.append_time_deltas_ms;
         append_time_deltas_ms[0] = append_time_deltas_ms[0].wrapping_add(stored.append_time_ms);
         let part = SparseBatch {

@@ -121,6 +121,7 @@ impl Partition {
             ..Base::default()
         });
         base.end_offset = carry.end_offset;
+        base.record_bytes = base.record_bytes.saturating_add(carry.record_bytes);
         let row = extend(base, index, carry, bytes);
         if carry.has_new_tombstones {
             // Their old ages are not known, so all begin anew.

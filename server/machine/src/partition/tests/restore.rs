@@ -1,9 +1,10 @@
 //! A restored log has the offsets and times of the original.
 
+use kelda_proto::v1::{Compression, LogRecord, StoredBatch};
 use proptest::{collection::vec, prelude::*};
 
 use super::*;
-use crate::compaction::RestoredBase;
+use crate::compaction::{RestoredBase, inflation};
 
 const DAY_MS: i64 = 86_400_000;
 const NOW_MS: i64 = 25_000 * DAY_MS;
@@ -55,6 +56,7 @@ fn restored_carries_extend_only_a_log_that_ends_with_its_base() {
     let base = RestoredBase {
         tombstone_horizon: 25,
         time_ms: NOW_MS,
+        has_size_limit: false,
     };
     let takes = |partition: &mut Partition, index, offsets| {
         let command = Some(Command::Carry(base.lost(offsets)));
@@ -74,4 +76,36 @@ fn restored_carries_extend_only_a_log_that_ends_with_its_base() {
     let floor = partition.keep_from(Default::default());
     assert_eq!((floor.index, floor.offset), (LogIndex(3), offset(30)));
     assert_eq!(partition.base().unwrap().tombstone_horizon, 25);
+}
+
+#[test]
+fn a_restored_base_counts_no_more_for_retention_than_its_records_did_with_zstd() {
+    // LZ4 gains nothing on hexadecimal noise.
+    let noise = (1..2000_u64).map(|it| format!("{:016x}", it.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
+    let records = [LogRecord {
+        value: Some(String::from_iter(noise).into()),
+        ..LogRecord::default()
+    }];
+    let packed = |compression| kelda_proto::batch::pack(&records, compression).unwrap();
+    let stored = StoredBatch {
+        batch: Some(packed(Compression::Lz4)),
+        holes: vec![0],
+        append_time_deltas_ms: vec![0],
+        ..StoredBatch::default()
+    };
+    let restored = RestoredBase {
+        has_size_limit: true,
+        ..RestoredBase::default()
+    };
+    let (carry, part) = restored.carry(stored).unwrap();
+    let (mut partition, command) = (Partition::new(), Some(Command::Carry(carry)));
+    partition.apply(
+        LogIndex(1),
+        &PartitionCommand { command },
+        &[part.len() as u64],
+    );
+    let base = partition.base().unwrap();
+    let counted = (base.bytes as f64 / inflation(base)).round() as usize;
+    assert_eq!(counted, packed(Compression::Zstd).records.len());
+    assert!(counted < part.len() * 2 / 3);
 }

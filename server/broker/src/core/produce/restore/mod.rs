@@ -11,7 +11,7 @@ use kelda_consensus::{
     ProposeError,
     peers::{CallError, PeerClient},
 };
-use kelda_machine::{catalog::Rejection, compaction::RestoredBase};
+use kelda_machine::{catalog::Rejection, compaction::RestoredBase, protocol::FOURTH};
 use kelda_proto::{
     internal::v1::{PartitionCommand, RestoreRequest, partition_command::Command},
     v1::{RestoreRecordsRequest, RestoredBatch},
@@ -48,6 +48,7 @@ struct Admitted<'a> {
     request: &'a RestoreRecordsRequest,
     client: &'a Client,
     bytes: u64,
+    has_size_limit: bool,
     permit: Arc<OwnedSemaphorePermit>,
 }
 
@@ -118,6 +119,8 @@ impl Restorer {
             request,
             client,
             bytes,
+            has_size_limit: handle.config.retention_bytes.is_some()
+                && producer.lookup.catalog().protocol() >= FOURTH,
             permit,
         })
     }
@@ -153,6 +156,7 @@ impl Admitted<'_> {
         let base = RestoredBase {
             tombstone_horizon: request.tombstone_horizon,
             time_ms: clock::now_ms(),
+            has_size_limit: self.has_size_limit,
         };
         let (sparse, dense) = carries::split(&request.batches);
         let carry = move |some| carries::check_records(some, base);
