@@ -200,7 +200,7 @@ type HoldCutRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// From TakeCut.
 	CutId uint64 `protobuf:"fixed64,1,opt,name=cut_id,json=cutId,proto3" json:"cut_id,omitempty"`
-	// As TakeCut returned them. Only those of topics with compact or keep_until_settled count.
+	// As TakeCut returned them. Only those of topics with compact, key_index, retention_bytes or keep_until_settled count.
 	Partitions []*CutPartition `protobuf:"bytes,2,rep,name=partitions,proto3" json:"partitions,omitempty"`
 	// Whether the states of the consumer groups are kept.
 	KeepGroups    bool `protobuf:"varint,3,opt,name=keep_groups,json=keepGroups,proto3" json:"keep_groups,omitempty"`

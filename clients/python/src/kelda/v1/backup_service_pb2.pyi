@@ -124,7 +124,7 @@ class HoldCutRequest(_message.Message):
     """Whether the states of the consumer groups are kept."""
     @_builtins.property
     def partitions(self) -> _containers.RepeatedCompositeFieldContainer[Global___CutPartition]:
-        """As TakeCut returned them. Only those of topics with compact or keep_until_settled count."""
+        """As TakeCut returned them. Only those of topics with compact, key_index, retention_bytes or keep_until_settled count."""
 
     def __init__(
         self,

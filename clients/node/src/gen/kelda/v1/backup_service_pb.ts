@@ -127,7 +127,7 @@ export type HoldCutRequest = Message<"kelda.v1.HoldCutRequest"> & {
   cutId: bigint;
 
   /**
-   * As TakeCut returned them. Only those of topics with compact or keep_until_settled count.
+   * As TakeCut returned them. Only those of topics with compact, key_index, retention_bytes or keep_until_settled count.
    *
    * @generated from field: repeated kelda.v1.CutPartition partitions = 2;
    */
