@@ -225,6 +225,11 @@ async fn a_move_does_not_end_while_a_node_uses_the_former_store() {
     }
     says(&cluster, &ADOPT, "the --tier of node3 differs").await;
     says(&cluster, &["doctor"], "the store has moved").await;
+    let unmounted = Bucket::new();
+    restart_on(&mut cluster, 2, &unmounted).await;
+    says(&cluster, &["doctor"], "lacks the cluster's marker").await;
+    let refused = kelda(cluster[0].address(), &ADOPT).await;
+    assert!(!refused.status.success(), "{refused:?}");
     let insisting = [&ADOPT[..], &["--allow-different-paths"]].concat();
     says(&cluster, &insisting, "adopted").await;
 }

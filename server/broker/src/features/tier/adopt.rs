@@ -60,9 +60,9 @@ impl Tier {
     fn check_all_have_moved(&self) -> Result<(), StoreError> {
         let (catalog, own) = (self.catalog.view(), self.probed.borrow().store);
         let uses_other = |id| {
-            catalog
-                .tier_node(id)
-                .is_some_and(|it| it.sees_marker && it.store != own)
+            // One that cannot reach its store now may do so again.
+            let known = catalog.tier_node(id);
+            known.is_some_and(|it| (it.sees_marker || it.store != 0) && it.store != own)
         };
         let others = catalog
             .nodes()

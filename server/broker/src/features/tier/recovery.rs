@@ -160,6 +160,7 @@ impl Site {
         } else {
             listed.clone()
         };
+        log_doubtful(end, &contents, &listed);
         if contents.segments().all(|it| it.end_offset <= end) {
             return Ok(uploaded);
         }
@@ -258,6 +259,17 @@ impl Site {
             Err(StoreError::NotFound) => Ok(false),
             Err(error) => Err(error),
         }
+    }
+}
+
+fn log_doubtful(end: u64, own: &Contents, listed: &Contents) {
+    let (from_offset, to_offset) = (listed_reach(end, own), listed_reach(end, listed));
+    if from_offset < to_offset {
+        tracing::error!(
+            from_offset,
+            to_offset,
+            "a forced recovery leaves out objects from before the last adoption, since they may be of another history"
+        );
     }
 }
 
