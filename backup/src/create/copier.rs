@@ -79,6 +79,7 @@ pub(super) async fn copy(
         end_offset: copier.range.end,
         segments,
         since: run.id.clone(),
+        loss_accept_time_ms: None,
     })
 }
 

@@ -7,6 +7,7 @@ mod copier;
 mod cut;
 mod groups;
 pub(crate) mod log;
+mod losses;
 mod partition;
 mod reuse;
 mod schedules;

@@ -27,8 +27,6 @@ pub(super) struct Earlier {
     pub(super) newest: Option<Origin>,
     /// The id and the consumer groups of this cluster's newest manifest that covers the selection.
     pub(super) groups: (String, Vec<Group>),
-    /// When the backup of that manifest began.
-    pub(super) start_time_ms: Option<i64>,
     /// The schedules of that manifest.
     pub(super) schedules: Vec<kelda_proto::v1::Schedule>,
 }
@@ -79,7 +77,6 @@ impl Earlier {
             }
             if is_own && (manifest.selection.is_empty() || manifest.selection == new.selection) {
                 earlier.schedules = manifest.schedules.into_iter().map(|it| it.0).collect();
-                earlier.start_time_ms = Some(manifest.start_time_ms);
                 earlier.groups = (manifest.id, manifest.groups);
                 break;
             }

@@ -16,6 +16,7 @@ use super::{
     Run,
     cut::Cut,
     log::{self, Log},
+    losses::{self, AcceptTimes},
     partition,
     reuse::Earlier,
     schemas, transactions,
@@ -37,7 +38,7 @@ const PROBES_AT_ONCE: usize = 64;
 
 /// The offsets of each partition of a topic, unless it is unavailable.
 type Ranges = Vec<Option<Range<i64>>>;
-type Planned<'a> = (&'a v1::Topic, Ranges);
+type Planned<'a> = (&'a v1::Topic, Ranges, AcceptTimes);
 
 /// Where the copies of the logs end.
 #[derive(Clone, Copy)]
@@ -70,7 +71,7 @@ pub(super) async fn copy(
     }
     let logs = planned
         .iter()
-        .flat_map(|(topic, all)| (0..).zip(all).map(move |it| (*topic, it)));
+        .flat_map(|(topic, all, _)| (0..).zip(all).map(move |it| (*topic, it)));
     let copying = logs.map(|(topic, (partition, range))| async move {
         let log = Log {
             client: run.client,
@@ -87,16 +88,17 @@ pub(super) async fn copy(
     let mut copied: BTreeMap<_, _> = copying.try_collect().await?;
 
     let mut skipped = BTreeSet::from_iter(chosen.iter().map(|it| &it.name));
-    for (topic, ranges) in &planned {
+    for (topic, ranges, before) in &planned {
         let all = (0..ranges.len() as i32).map(|it| copied.remove(&(topic.id, it))?);
         let Some((mut partitions, gaps)) = all.collect::<Option<(Vec<_>, Vec<_>)>>() else {
             continue;
         };
-        for number in Box::pin(accepted_losses(run, earlier, topic)).await {
-            if let Some(copy) = partitions.get_mut(number) {
-                copy.since.clone_from(&run.id);
-            }
-        }
+        let is_available = ranges.iter().all(Option::is_some);
+        let after = AcceptTimes::read(run, topic, is_available).await;
+        let Some(after) = unless_gone(run, topic, after)? else {
+            continue;
+        };
+        losses::note(run, earlier, topic, [before, &after], &mut partitions);
         // After the records, so that none of them was written with a version that the backup lacks.
         let schema = schemas::copy(run.client, topic, manifest).await;
         let Some(schema) = unless_gone(run, topic, schema)? else {
@@ -119,30 +121,6 @@ pub(super) async fn copy(
     manifest.topics.sort_by(|a, b| a.name.cmp(&b.name));
     manifest.gaps.sort();
     Ok(skipped.into_iter().cloned().collect())
-}
-
-/// The partitions that have turned lost records into holes since the last backup. A prune must keep that one, which may have them.
-async fn accepted_losses(run: &Run<'_>, earlier: &Earlier, topic: &v1::Topic) -> Vec<usize> {
-    let is_table = topic
-        .config
-        .is_some_and(|it| it.compact() || it.key_index());
-    let Some(since_ms) = earlier.start_time_ms.filter(|_| is_table) else {
-        return Vec::new();
-    };
-    let request = v1::DescribeTableRequest {
-        topic: topic.name.clone(),
-        topic_id: Some(topic.id),
-    };
-    // A failure is no reason to give the backup up.
-    let described = run.client.topics().describe_table(request).await;
-    let partitions = described
-        .unwrap_or_default()
-        .partitions
-        .into_iter()
-        .enumerate();
-    Vec::from_iter(
-        partitions.filter_map(|(at, it)| (it.loss_accept_time_ms >= since_ms).then_some(at)),
-    )
 }
 
 async fn choose(run: &Run<'_>, manifest: &Manifest) -> Result<Vec<v1::Topic>, Error> {
@@ -173,20 +151,25 @@ async fn plan<'a>(
         open.partition(|it| it.name.ends_with(DEAD_LETTER_SUFFIX));
     let mut planned = Vec::new();
     for topics in [letters, others] {
-        let asking = topics
-            .into_iter()
-            .map(|topic| async move { (topic, ranges(run, topic, ends).await) });
+        let asking = topics.into_iter().map(|topic| async move {
+            let planning = async {
+                let ranges = ranges(run, topic, ends).await?;
+                let times = AcceptTimes::read(run, topic, ranges.iter().all(Option::is_some));
+                Ok((times.await?, ranges))
+            };
+            (topic, Box::pin(planning).await)
+        });
         let mut answers = stream::iter(asking).buffered(PARTITIONS_AT_ONCE);
-        while let Some((topic, ranges)) = answers.next().await {
-            if let Some(ranges) = unless_gone(run, topic, ranges)? {
+        while let Some((topic, found)) = answers.next().await {
+            if let Some((times, ranges)) = unless_gone(run, topic, found)? {
                 let records = ranges.iter().flatten().map(|it| it.end - it.start);
                 run.meter.plan(records.sum());
-                planned.push((topic, ranges));
+                planned.push((topic, ranges, times));
             }
         }
     }
     // These delete their records soonest, or must wait with that until they are copied.
-    planned.sort_by_key(|(topic, _)| (!log::keeps_until_settled(topic), !needs_hold(topic)));
+    planned.sort_by_key(|(topic, ..)| (!log::keeps_until_settled(topic), !needs_hold(topic)));
     Ok(planned)
 }
 

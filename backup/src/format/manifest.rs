@@ -17,7 +17,7 @@ use super::{
 use crate::{Damage, Error};
 
 /// Rises with anything that an earlier version would drop or misread, in any object.
-const FORMAT: u32 = 5;
+const FORMAT: u32 = 6;
 /// A forced recovery without a survivor moves the start of a log ten times as far. No log grows that much between two backups.
 const RESTART_OFFSETS_MIN: i64 = 100_000_000_000;
 
@@ -74,6 +74,9 @@ pub(crate) struct Partition {
     /// The id of the backup since which the log has lost records only at its start. Empty before format 4.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) since: String,
+    /// That of the table's partition before the copy began. None before format 6, or if it has never accepted a loss.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) loss_accept_time_ms: Option<i64>,
 }
 
 /// What transactions did while a backup read the consumer groups and the ends of the partitions. In a cut, they are quiet.
@@ -147,7 +150,12 @@ impl Manifest {
     fn format(&self) -> u32 {
         let mut partitions = self.topics.iter().flat_map(|it| &it.partitions);
         let mut tokens = self.access.iter().flat_map(|it| &it.0.tokens);
-        if partitions.clone().any(|it| it.compacted_offset() > 0)
+        if partitions
+            .clone()
+            .any(|it| it.loss_accept_time_ms.is_some())
+        {
+            6
+        } else if partitions.clone().any(|it| it.compacted_offset() > 0)
             || self.transactions.is_some()
             || tokens.any(|it| !it.scram_keys.is_empty())
             || !self.schedules.is_empty()

@@ -114,7 +114,7 @@ fn segments_that_overlap_or_lie_outside_their_log_are_refused() {
 fn nothing_of_a_later_version_is_dropped_in_silence() {
     let today = serde_json::to_string(&manifest(&[5])).unwrap();
     for (format, backup) in [
-        (6, today.clone()),
+        (7, today.clone()),
         (1, today.replace(r#""quotas""#, r#""schemas":[],"quotas""#)),
         // A quota with a field 15.
         (1, today.replace(r#""quotas":[]"#, r#""quotas":["eAE="]"#)),

@@ -29,6 +29,7 @@ fn log(offsets: Range<i64>, since: &str) -> Partition {
         end_offset: offsets.end,
         segments: offsets.step_by(10).map(segment).collect(),
         since: since.to_owned(),
+        loss_accept_time_ms: None,
     }
 }
 

@@ -129,6 +129,14 @@ async fn a_prune_keeps_the_last_backup_before_a_loss_was_accepted() {
     let mut operator = Operator::with_table().await;
     operator.churn_with_mark().await;
     let sound = operator.json("backup create b");
+    // The machine of a backup may have a clock that is ahead of the nodes'.
+    let manifest = operator.files("b/manifests").pop().unwrap();
+    let mut envelope: serde_json::Value =
+        serde_json::from_slice(&fs::read(&manifest).unwrap()).unwrap();
+    envelope["backup"]["start_time_ms"] = (1_i64 << 42).into();
+    envelope["crc32c"] =
+        kelda_proto::batch::crc32c(envelope["backup"].to_string().as_bytes()).into();
+    fs::write(manifest, envelope.to_string()).unwrap();
     operator.cluster[0].terminate().await;
     flip_payload(operator.cluster[0].directory(), MARK);
     operator.cluster[0].start();
