@@ -30,7 +30,7 @@ pub enum NoCut {
     Busy,
     /// A partition had no leader, or coordinators kept changing.
     Unavailable,
-    /// Compaction, or the deletion of settled records, has passed each cut.
+    /// Compaction, or the deletion of settled records or of a topic, has passed each cut.
     Overtaken,
 }
 
@@ -72,6 +72,10 @@ impl Cut {
                 keep_groups: true,
             }),
         }))
+    }
+
+    pub(super) fn topic_ids(&self) -> impl Iterator<Item = u64> {
+        self.topics.keys().copied()
     }
 
     /// The offsets of each partition. Nothing if the topic has opened later.

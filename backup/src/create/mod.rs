@@ -28,7 +28,7 @@ pub use self::cut::NoCut;
 use self::{
     cut::Cut,
     reuse::{Earlier, Origin},
-    topics::Ends,
+    topics::{Ends, Skipped},
 };
 use crate::{
     AccessSkipped, Error, Meter, Store, Summary, access,
@@ -172,7 +172,7 @@ impl Run<'_> {
                 return Ok(None);
             };
             manifest.transactions = Some(Transactions::Quiet);
-            if cut.is_passed(manifest) {
+            if skipped.is_in_cut || cut.is_passed(manifest) {
                 let found = transactions::since(self.client, began).await;
                 manifest.transactions = found.or(Some(Transactions::Committing));
             }
@@ -189,7 +189,7 @@ impl Run<'_> {
         };
         let is_torn = manifest.transactions == Some(Transactions::Committing);
         let tries_again = is_torn && taken.is_ok() && self.failures + 1 < CUTS_MAX;
-        Ok((!tries_again).then(|| (skipped, is_torn.then_some(cause))))
+        Ok((!tries_again).then(|| (skipped.names, is_torn.then_some(cause))))
     }
 
     /// Nothing if a coordinator has lost the cut.
@@ -198,7 +198,7 @@ impl Run<'_> {
         earlier: &Earlier,
         manifest: &mut Manifest,
         cut: &Cut,
-    ) -> Result<Option<Vec<String>>, Error> {
+    ) -> Result<Option<Skipped>, Error> {
         match groups::copy(self, earlier, manifest, cut.id).await {
             Err(error) if error.reason() == Some(ErrorReason::InvalidField) => return Ok(None),
             copied => copied?,

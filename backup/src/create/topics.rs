@@ -50,14 +50,22 @@ pub(super) enum Ends<'a> {
     },
 }
 
-/// Adds the topics and their gaps to a manifest that has its consumer groups. Returns the names of those that it left out.
+/// The topics that a manifest lacks.
+pub(super) struct Skipped {
+    /// Those that are being restored, or were deleted after they were listed.
+    pub(super) names: Vec<String>,
+    /// Whether the cut has any that a backup of the whole cluster lacks.
+    pub(super) is_in_cut: bool,
+}
+
+/// Adds the topics and their gaps to a manifest that has its consumer groups.
 pub(super) async fn copy(
     run: &Run<'_>,
     earlier: &Earlier,
     manifest: &mut Manifest,
     ends: Ends<'_>,
-) -> Result<Vec<String>, Error> {
-    let mut chosen = choose(run, manifest).await?;
+) -> Result<Skipped, Error> {
+    let (mut chosen, others) = choose(run, manifest).await?;
     if let Ends::Of(cut) = ends {
         let is_named = |it: &v1::Topic| manifest.selection.contains(&it.name);
         chosen.retain(|it| cut.ranges(it.id).is_some() || is_unfinished(it) || is_named(it));
@@ -120,22 +128,32 @@ pub(super) async fn copy(
     }
     manifest.topics.sort_by(|a, b| a.name.cmp(&b.name));
     manifest.gaps.sort();
-    Ok(skipped.into_iter().cloned().collect())
+    let saved = manifest.topics.iter().map(|it| &it.source.0);
+    let known = BTreeSet::from_iter(saved.chain(&others).map(|it| it.id));
+    let lacks_any = |cut: &Cut| cut.topic_ids().any(|id| !known.contains(&id));
+    Ok(Skipped {
+        names: skipped.into_iter().cloned().collect(),
+        is_in_cut: manifest.selection.is_empty() && matches!(ends, Ends::Of(cut) if lacks_any(cut)),
+    })
 }
 
-async fn choose(run: &Run<'_>, manifest: &Manifest) -> Result<Vec<v1::Topic>, Error> {
+/// The topics that belong in the backup, and the others.
+async fn choose(
+    run: &Run<'_>,
+    manifest: &Manifest,
+) -> Result<(Vec<v1::Topic>, Vec<v1::Topic>), Error> {
     for name in &manifest.selection {
         let found = run.client.topics().get(name).await;
         found.map_err(Error::cannot(format!("back up topic {name}")))?;
     }
     let topics = run.client.topics().list("").await;
-    let mut topics = topics.map_err(Error::cannot("list the topics"))?;
+    let topics = topics.map_err(Error::cannot("list the topics"))?;
     let letters = BTreeSet::from_iter(manifest.groups.iter().map(Group::dead_letter_topic));
-    topics.retain(|it| match manifest.selection.as_slice() {
+    let is_chosen = |it: &v1::Topic| match manifest.selection.as_slice() {
         [] => !is_internal(&it.name, run.mode),
         names => names.contains(&it.name) || letters.contains(&it.name),
-    });
-    Ok(topics)
+    };
+    Ok(topics.into_iter().partition(is_chosen))
 }
 
 async fn plan<'a>(

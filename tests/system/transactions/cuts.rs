@@ -217,3 +217,20 @@ async fn records_that_are_settled_after_a_cut_stay_until_they_are_copied() {
     assert!(created["records"].as_i64() >= Some(199));
     eventually("the hold has ended", async || is_deleted("orders").await).await;
 }
+
+#[tokio::test]
+async fn a_backup_takes_another_cut_if_a_topic_of_the_first_is_deleted() {
+    let operator = with_homes().await;
+    operator.ok("topic create orders");
+    operator.produce("orders", "key", 300);
+    let running = operator.begin_backup("").await;
+    let node = channel(operator.cluster[0].address());
+    let later = appending([append("other", 0, &["later"])]);
+    transact(&node, later).await.unwrap();
+    let expected = operator.records("other").len();
+    operator.ok("topic delete orders --yes");
+    operator.speed_up("bytes-out");
+    let created = running.wait().exited(0).json();
+    assert_eq!(created["records"], json!(expected));
+    assert_eq!(created["may_tear_transactions"], json!(false));
+}

@@ -123,7 +123,7 @@ fn warn_of_cut(no_cut: Option<NoCut>) {
         }
         Some(NoCut::Unavailable) => "partitions had no leader: see kelda cluster health",
         Some(NoCut::Overtaken) => {
-            "compaction or the deletion of settled records has overtaken it: raise --rate"
+            "compaction, or the deletion of settled records or of a topic, has overtaken it: raise --rate"
         }
     };
     write_stderr(&format!(
