@@ -99,7 +99,9 @@ func TestARefusedWriterIsReplacedOnlyIfNoAttemptCanBeStored(t *testing.T) {
 	must(kv.Put(t.Context(), "k", nil))
 	first, second := <-puts, <-puts
 	equal(t, first.Writer.Id == second.Writer.Id, false)
-	is(t, errorOf(kv.Put(t.Context(), "k", nil)), ErrSessionNotOwned)
+	unclear := errorOf(kv.Put(t.Context(), "k", nil))
+	equal(t, status.Code(unclear), codes.Unavailable)
+	equal(t, errors.Is(unclear, ErrSessionNotOwned), false)
 	equal(t, kv.client.writers.take().Sequence, 0)
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kelda-io/kelda/clients/go/keldav1"
@@ -90,9 +91,8 @@ func newWriteConfig(options []WriteOption) (c writeConfig, err *Error) {
 
 // Put sets the value of a key, and returns its new revision. A nil value counts as an empty one.
 //
-// It retries within the client's timeout, and no retry stores the value twice. If it runs out of time, or ctx ends, the value may
-// be stored. An attempt without a response may also arrive after its repeat has failed [IfAbsent] or [IfPresent], and be stored
-// then, so give a lock a TTL.
+// It retries within the client's timeout, and no retry stores the value twice. After a retryable error, or if ctx ends, the value
+// may be stored.
 func (kv KV) Put(ctx context.Context, key string, value []byte, options ...WriteOption) (revision int64, err error) {
 	ctx, span := kv.startSpan(ctx)
 	defer func() { endSpan(span, err) }()
@@ -151,6 +151,9 @@ func (kv KV) startSpan(ctx context.Context) (context.Context, trace.Span) {
 	return kv.client.tracer.Start(ctx, "send "+kv.topic, spanOptions(trace.SpanKindProducer, "send", kv.topic)...)
 }
 
+// lateRefusals, such as a lost grant or a full index, refuse only the last attempt, and say nothing of an earlier one.
+var lateRefusals = []codes.Code{codes.FailedPrecondition, codes.PermissionDenied, codes.Unauthenticated}
+
 type writeResponse interface {
 	GetPartition() int32
 	GetRevision() int64
@@ -164,10 +167,13 @@ func (kv KV) write(ctx context.Context, method string, request any, writer **kel
 	if refusesWriter(err) && !isInDoubt {
 		// The credentials may be those of another principal now. Nothing is stored, so a new writer repeats nothing.
 		*writer = newKeyWriter()
-		_, err = c.invoke(ctx, method, request, response, true)
+		isInDoubt, err = c.invoke(ctx, method, request, response, true)
 	}
 	if !refusesWriter(err) {
 		c.writers.give(*writer)
+	}
+	if err != nil && isInDoubt && slices.Contains(lateRefusals, err.Code) {
+		return 0, newError(codes.Unavailable, "an attempt may be stored, and its repeat was refused: %s", err.Message)
 	}
 	if err != nil {
 		return 0, err

@@ -102,6 +102,27 @@ async def keys_over_lost_connections(case: Case) -> None:
 
 
 @scenario()
+async def refused_repeat_of_a_stored_put(case: Case) -> None:
+    cluster, proxy, direct = case.cluster, await case.proxy(), await case.common_driver()
+    driver, topic = await all_of(case.driver(proxy.addresses), cluster.create_topic(case.name, 1, 3, "--key-index"))
+    await get(driver, topic, "lock")
+    proxy.drop_answers_after("lost-response")
+    writing = driver.ask("kv_put", topic=topic, **record("lost-response", "lock"), if_absent=True)
+    await until("the write is stored", lambda: get(direct, topic, "lock"))
+    await until("its response is lost", lambda: proxy.lost[DOWN])
+    proxy.block()
+    await cluster.run("topic", "alter", topic, "--key-index=false")
+
+    async def is_off() -> bool:
+        described = [await cluster.json("topic", "describe", topic, node=it) for it in range(3)]
+        return not any(it["config"]["key_index"] for it in described)
+
+    await until("all nodes know it", is_off)
+    proxy.restore()
+    is_error("the put", await writing.error(), code="UNAVAILABLE", retryable=True)
+
+
+@scenario()
 async def keyless_record(case: Case) -> None:
     driver, topic = await case.common_driver(), await case.cluster.create_topic(case.name, 1, 1, "--compact")
     producer = await driver.open("producer", topic, linger_ms=50)

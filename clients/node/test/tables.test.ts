@@ -45,7 +45,7 @@ test("a refused writer is replaced once, unless its write may be stored", async 
       if (isInDoubt) onDoubt();
       throw new KeldaError("PERMISSION_DENIED", "", { reason: "SESSION_NOT_OWNED" });
     });
-    await assert.rejects(written, { reason: "SESSION_NOT_OWNED" });
+    await assert.rejects(written, { code: isInDoubt ? "UNAVAILABLE" : "PERMISSION_DENIED" });
     assert.equal(ids.size, isInDoubt ? 1 : 2);
   }
 });

@@ -122,6 +122,6 @@ async def test_a_refused_writer_is_replaced_once_unless_its_write_may_be_stored(
     refusal = errors.SessionNotOwnedError("")
     for first, writers in (errors.NotReadyError(""), 2), (errors.NoLeaderError(""), 1):
         sent = script_puts(monkeypatch, first, refusal, refusal)
-        with pytest.raises(errors.SessionNotOwnedError):
+        with pytest.raises(errors.SessionNotOwnedError if writers == 2 else errors.UnavailableError):
             await client.kv("t").put("k", "v")
         assert len({it.writer.id for it in sent}) == writers

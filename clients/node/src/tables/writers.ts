@@ -1,7 +1,9 @@
-import { KeldaError } from "../errors.js";
+import { type Code, KeldaError } from "../errors.js";
 
 const IDLE_MAX = 1024;
 const SEQUENCE_MAX = 2 ** 31 - 1;
+/** A lost grant or a full index refuses only the last attempt, and says nothing of an earlier one. */
+const LATE_REFUSALS: Code[] = ["FAILED_PRECONDITION", "PERMISSION_DENIED", "UNAUTHENTICATED"];
 
 interface Writer {
   id: string;
@@ -19,16 +21,20 @@ export class Writers {
   ): Promise<T> {
     const idle = this.#idle;
     const { id, sequence } = idle.pop() ?? { id: randomId(), sequence: 0 };
-    let mayReplace = isFirst;
+    let isInDoubt = false;
     try {
       return await write({ id, sequence }, () => {
-        mayReplace = false;
+        isInDoubt = true;
       });
     } catch (error) {
       // After a change of the principal, the broker would refuse the others too.
       if (KeldaError.is(error, "SESSION_NOT_OWNED") || KeldaError.is(error, "PRODUCER_FENCED")) {
         this.#idle = [];
-        if (mayReplace) return this.lend(write, false);
+        if (isFirst && !isInDoubt) return this.lend(write, false);
+      }
+      if (isInDoubt && KeldaError.is(error) && LATE_REFUSALS.includes(error.code)) {
+        const message = `an attempt may be stored, and its repeat was refused: ${error.message}`;
+        throw new KeldaError("UNAVAILABLE", message, { cause: error });
       }
       throw error;
     } finally {

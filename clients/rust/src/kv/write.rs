@@ -1,5 +1,6 @@
 //! Puts and deletes, and the writers that make their retries safe.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use bytes::Bytes;
 use kelda_proto::v1::delete_key_request::Condition as DeleteIf;
 use kelda_proto::v1::put_key_request::Condition as PutIf;
 use kelda_proto::v1::{DeleteKeyRequest, ErrorReason, Header, KeyWriter, LogRecord, PutKeyRequest};
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
 use super::{Kv, copy, revision, wire_revision};
 use crate::append::trace;
@@ -174,11 +175,31 @@ impl Kv {
             let called = self.client.call(|it| attempt(it, writer.clone())).await;
             pool.release(writer, &called.result);
             // The broker would not recognise a new writer's repeat of an attempt that it has stored.
-            if is_replaced || called.unsure || !refuses_writer(&called.result) {
+            if called.unsure {
+                return called.result.map_err(in_doubt);
+            } else if is_replaced || !refuses_writer(&called.result) {
                 return called.result;
             }
             (writer, is_replaced) = (new_writer(), true);
         }
+    }
+}
+
+/// A lost grant or a full index refuses only the last attempt, and says nothing of an earlier one.
+fn in_doubt(error: Error) -> Error {
+    match error.code() {
+        Code::FailedPrecondition | Code::PermissionDenied | Code::Unauthenticated => {
+            let message = format!("an attempt may be stored, and its repeat was refused: {error}");
+            Error::Rpc {
+                code: Code::Unavailable,
+                reason: None,
+                reason_name: None,
+                message,
+                metadata: BTreeMap::new(),
+                retry_after: None,
+            }
+        }
+        _ => error,
     }
 }
 

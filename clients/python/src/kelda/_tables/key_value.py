@@ -13,11 +13,17 @@ from kelda._tables.entry import Current, Entry, to_entry, to_key
 from kelda._tables.watch import watch
 from kelda._tables.writers import REFUSALS, Writers
 from kelda._values import Headers, to_wire
-from kelda.errors import KeldaError, KeyNotFoundError
+from kelda.errors import KeldaError, KeyNotFoundError, UnavailableError
 from kelda.errors._base import require, require_type
 from kelda.v1 import table_service_pb2 as tables
 
 _Write = TypeVar("_Write", tables.PutKeyRequest, tables.DeleteKeyRequest)
+# A lost grant or a full index refuses only the last attempt, and says nothing of an earlier one.
+_LATE_REFUSALS = (
+    grpc.StatusCode.FAILED_PRECONDITION,
+    grpc.StatusCode.PERMISSION_DENIED,
+    grpc.StatusCode.UNAUTHENTICATED,
+)
 
 
 class KeyValue:
@@ -107,14 +113,14 @@ class KeyValue:
         self, method: Callable[[Node], "grpc.aio.UnaryUnaryMultiCallable[_Write, Response]"], request: _Write
     ) -> Response:
         """Replaces a refused writer once, unless an attempt may have been stored."""
-        may_replace = True
+        may_replace, is_in_doubt = True, False
 
         async def attempt(node: Node, deadline: float) -> Response:
-            nonlocal may_replace
+            nonlocal is_in_doubt
             try:
                 return await self._transport.call_once(method, request, node, deadline)
             except KeldaError as error:
-                may_replace &= not may_have_effect(error)
+                is_in_doubt |= error.retryable and may_have_effect(error)
                 raise
 
         while True:
@@ -122,8 +128,11 @@ class KeyValue:
                 with self._writers.lend() as writer:
                     request.writer.CopyFrom(writer)
                     return await self._transport.repeat(attempt)
-            except REFUSALS:
-                if not may_replace:
+            except KeldaError as error:
+                if is_in_doubt and error.code in _LATE_REFUSALS:
+                    message = f"an attempt may be stored, and its repeat was refused: {error}"
+                    raise UnavailableError(message) from error
+                if not (may_replace and isinstance(error, REFUSALS)):
                     raise
                 may_replace = False
 

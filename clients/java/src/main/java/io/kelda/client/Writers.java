@@ -1,6 +1,7 @@
 package io.kelda.client;
 
 import io.grpc.MethodDescriptor;
+import io.grpc.Status;
 import io.kelda.v1.ErrorReason;
 import io.kelda.v1.KeyWriter;
 import java.util.Deque;
@@ -29,12 +30,12 @@ final class Writers {
       } catch (KeldaException e) {
         if (e.reason() != ErrorReason.ERROR_REASON_SESSION_NOT_OWNED
             && e.reason() != ErrorReason.ERROR_REASON_PRODUCER_FENCED) {
-          throw e;
+          throw link.isInDoubt() ? inDoubt(e) : e;
         }
         // After a change of the principal, the broker would refuse the others too.
         idle = new LinkedBlockingDeque<>(IDLE_MAX);
         if (!isFirst || link.isInDoubt()) {
-          throw e;
+          throw link.isInDoubt() ? inDoubt(e) : e;
         }
       } finally {
         if (writer.getSequence() < Integer.MAX_VALUE) {
@@ -42,5 +43,15 @@ final class Writers {
         }
       }
     }
+  }
+
+  /** A lost grant or a full index refuses only the last attempt, and not an earlier one. */
+  private static KeldaException inDoubt(KeldaException e) {
+    String message = "an attempt may be stored, and its repeat was refused: " + e.getMessage();
+    return switch (e.code()) {
+      case FAILED_PRECONDITION, PERMISSION_DENIED, UNAUTHENTICATED ->
+          new KeldaException(Status.Code.UNAVAILABLE, message, e);
+      default -> e;
+    };
   }
 }

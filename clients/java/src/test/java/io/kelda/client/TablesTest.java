@@ -36,7 +36,7 @@ class TablesTest {
       var unsure = async(() -> client.kv("t").delete("k"));
       broker.accept().fail(status(Status.Code.UNAVAILABLE, "NO_LEADER"));
       broker.accept().fail(refusal);
-      assertEquals(ErrorReason.ERROR_REASON_SESSION_NOT_OWNED, failure(unsure).reason());
+      assertEquals(Status.Code.UNAVAILABLE, failure(unsure).code());
     }
   }
 
