@@ -73,11 +73,11 @@ impl ConsumerGroup {
         let holes = holes.min(self.counts.skipped - skipped);
         if holes > 0 {
             self.counts_mut().skipped -= holes;
-            // Without a committed offset, this count also says where the gap begins.
+            // Without a committed offset, the count says where the gap begins, so that offset is stored first.
+            let committed = self.committed(id);
             let position = self.position_mut(id);
-            position.lost_records -= position
-                .offset
-                .map_or(0, |_| holes.min(position.lost_records));
+            position.offset = position.offset.or(committed);
+            position.lost_records -= holes.min(position.lost_records);
         }
     }
 

@@ -228,13 +228,15 @@ async fn no_hole_counts_as_lost_after_a_trim_or_retention_even_if_compaction_is_
     let node = TestNode::start(settings).await;
     let channel = &node.channel;
     with_holes(channel).await;
-    let request = v1::CreateGroupRequest {
-        group: "queue".into(),
-        topics: topics(),
-        mode: GroupMode::Queue.into(),
-        ..Default::default()
-    };
-    groups(channel).create_group(request).await.unwrap();
+    for (group, mode) in [("queue", GroupMode::Queue), ("unread", GroupMode::Log)] {
+        let request = v1::CreateGroupRequest {
+            group: group.into(),
+            topics: topics(),
+            mode: mode.into(),
+            ..Default::default()
+        };
+        groups(channel).create_group(request).await.unwrap();
+    }
     commit(channel, "log", 0).await;
     let mut config = v1::TopicConfig {
         compact: Some(false),
@@ -244,8 +246,13 @@ async fn no_hole_counts_as_lost_after_a_trim_or_retention_even_if_compaction_is_
         .await
         .unwrap();
     trim(&node, 6).await;
-    for group in ["queue", "log"] {
+    for group in ["queue", "log", "unread"] {
         assert_eq!(describe(channel, group).await.1.skipped, 2, "{group}");
+        let request = v1::DescribeGroupRequest {
+            group: group.into(),
+        };
+        let described = groups(channel).describe_group(request).await.unwrap();
+        assert_eq!(described.get_ref().partitions[0].lost_records, 2, "{group}");
     }
     config.retention_ms = Some(1000);
     crate::tables::fixtures::alter(channel, config)
