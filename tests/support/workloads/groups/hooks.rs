@@ -51,6 +51,7 @@ impl Hooks for Stage {
         if hit.kind.owner() == Some(Load::Groups) {
             return;
         }
+        of_members::replace_brief_residents(self).await;
         let mut profile = self.profile(hit.gateway, &[]);
         if matches!(fate(hit), Fate::Isolated | Fate::Unlinked) {
             profile.brief = Mode::ALL.to_vec();

@@ -38,6 +38,19 @@ pub(super) async fn churn(stage: &mut Stage, round: usize) {
     }
 }
 
+/// Churn leaves residents with brief sessions. A fault of a node would end those, and their records would count as duplicates.
+pub(super) async fn replace_brief_residents(stage: &mut Stage) {
+    for node in 0..stage.residents.len() {
+        let oldest = stage.residents.pop_front().expect("it was counted");
+        if oldest.profile.brief.is_empty() {
+            stage.residents.push_back(oldest);
+        } else {
+            stage.add_resident(node, &[]).await;
+            oldest.leave(&mut stage.journal).await;
+        }
+    }
+}
+
 /// In the long run the member outlasts its processing timeout, is removed, and joins again without credit.
 pub(super) async fn stall(stage: &mut Stage, gateway: usize) {
     let profile = stage.profile(gateway, &[]);
