@@ -221,7 +221,9 @@ impl Stage<'_> {
         }
         let store = self.store.as_ref().filter(|_| is_sound);
         if let Some(store) = store {
-            store.settle(&self.cluster).await;
+            // The comparison below names the objects that are to blame.
+            let unsettled = failure(store.settle(&self.cluster)).await;
+            self.outcome.found.extend(unsettled);
         }
         for node in self.cluster.nodes() {
             node.stop().await;
