@@ -166,7 +166,7 @@ pub async fn at_rest(cluster: &Cluster, at: usize) {
     .await;
 }
 
-/// The same for a cluster that moves no leaders by itself: any election may leave them uneven.
+/// The same for a cluster that moves its leaders late or never: any election may leave them uneven.
 pub async fn rebalance(cluster: &Cluster, at: usize) {
     eventually("all is moved where it belongs", async || {
         let mut service = service(cluster, at).await;

@@ -5,7 +5,7 @@ use crate::{
     PATIENCE,
     cluster::{
         Build,
-        operator::{at_rest, drain, node_is, places, remove},
+        operator::{drain, node_is, places, rebalance, remove},
     },
     wait::{eventually, eventually_after},
 };
@@ -47,7 +47,8 @@ impl Stage<'_> {
 
     /// Whether a node has replicas when all partitions are where they belong.
     async fn keeps_replicas(&self, id: u64) -> bool {
-        at_rest(&self.cluster, 1).await;
+        // By itself, the cluster evens out its leaders only at its next check of the balance.
+        rebalance(&self.cluster, 1).await;
         eventually("all partitions have their replicas", async || {
             let places = places(&self.cluster, 1).await?;
             let is_settled = places.iter().all(|it| it.settled && it.leader_id.is_some());
