@@ -169,7 +169,7 @@ impl ConsumerGroup {
             RedeliveryCause::Released => counts.redeliveries_released += 1,
             RedeliveryCause::Redriven => counts.redeliveries_redriven += 1,
         }
-        self.note_served(at.0, count);
+        self.note_served(at.0, count, lease.id != self.lease_id);
         count
     }
 

@@ -161,7 +161,7 @@ impl ConsumerGroup {
     }
 
     /// Counts the records of a lease against the weight of their topic.
-    pub(super) fn note_served(&mut self, id: PartitionId, records: i64) {
+    pub(super) fn note_served(&mut self, id: PartitionId, records: i64, begins_lease: bool) {
         if self.settings.priorities.is_none() {
             return;
         }
@@ -173,7 +173,10 @@ impl ConsumerGroup {
         if self.fair_queue.last.len() > self.settings.topic_ids.len() {
             self.fair_queue.last.clear();
         }
-        self.fair_queue.clocks.insert(rank, start);
+        // Within a lease, the clock would pass the topics that wait, and they would lose their share.
+        if begins_lease {
+            self.fair_queue.clocks.insert(rank, start);
+        }
         self.fair_queue.last.insert(id.topic, (finish, id));
     }
 }

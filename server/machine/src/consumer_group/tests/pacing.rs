@@ -117,18 +117,32 @@ fn an_empty_topic_saves_up_no_share() {
     assert_eq!([(); 4].map(|()| served(&mut rig, 1)[0]), [2, 1, 2, 1]);
 }
 
+fn assert_shared_by_weight(first: i32, second: i32, credit: i64) {
+    let mut rig = prioritized([(0, first), (0, second)]);
+    fill(&mut rig, 1, 1000);
+    fill(&mut rig, 2, 1000);
+    let all: Vec<_> = (0..800 / credit)
+        .flat_map(|_| served(&mut rig, credit))
+        .collect();
+    assert_eq!(all.len() as i64, 800 / credit * credit);
+    let expected = all.len() * first as usize / (first + second) as usize;
+    let count = all.iter().filter(|it| **it == 1).count();
+    assert!(
+        count.abs_diff(expected) <= credit as usize + 1,
+        "{count}, not {expected}"
+    );
+}
+
+#[test]
+fn weights_hold_with_a_credit_that_they_do_not_divide() {
+    assert_shared_by_weight(3, 1, 13);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(32) })]
     #[test]
     fn topics_share_deliveries_by_weight(first in 1..10, second in 1..10, credit in 1..40_i64) {
-        let mut rig = prioritized([(0, first), (0, second)]);
-        fill(&mut rig, 1, 1000);
-        fill(&mut rig, 2, 1000);
-        let all: Vec<_> = (0..800 / credit).flat_map(|_| served(&mut rig, credit)).collect();
-        assert_eq!(all.len() as i64, 800 / credit * credit);
-        let expected = all.len() * first as usize / (first + second) as usize;
-        let count = all.iter().filter(|it| **it == 1).count();
-        assert!(count.abs_diff(expected) <= credit as usize + 1, "{count}, not {expected}");
+        assert_shared_by_weight(first, second, credit);
     }
 }
 
