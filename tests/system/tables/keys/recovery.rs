@@ -1,5 +1,7 @@
 //! A table on a disk that is full or damaged.
 
+use std::path::Path;
+
 use kelda_proto::v1::{self, ErrorReason, put_key_request::Condition};
 use kelda_server::config::Config;
 use support::{TestNode, config, rot, wait::eventually};
@@ -7,12 +9,11 @@ use support::{TestNode, config, rot, wait::eventually};
 use super::{delete, get, put, refused, request, send, streams};
 use crate::tables::fixtures::{TOPIC, accept_loss, compact, create, describe, indexed, tables};
 
-#[tokio::test]
-async fn a_table_deletes_expires_and_compacts_on_a_disk_at_its_floor() {
-    let directory = tempfile::tempdir().unwrap();
-    let config = config(Some(directory.path()));
+/// Leaves a key that was written twice, a deleted one and an expired one, on a node that is at its floor.
+async fn delete_and_expire_at_the_floor(directory: &Path, table: v1::TopicConfig) -> TestNode {
+    let config = config(Some(directory));
     let node = TestNode::start(config.clone()).await;
-    create(&node.channel, 1, indexed()).await;
+    create(&node.channel, 1, table).await;
     for key in ["kept", "kept", "deleted"] {
         put(&node.channel, key, "value").await.unwrap();
     }
@@ -21,7 +22,7 @@ async fn a_table_deletes_expires_and_compacts_on_a_disk_at_its_floor() {
         ..request("lock", "worker", None)
     };
     send(&node.channel, lock).await.unwrap();
-    let disk = rustix::fs::statvfs(directory.path()).unwrap();
+    let disk = rustix::fs::statvfs(directory).unwrap();
     let free_floor_bytes = disk.f_bavail * disk.f_frsize / 2 * 3;
     let node = node
         .restart(Config {
@@ -37,9 +38,27 @@ async fn a_table_deletes_expires_and_compacts_on_a_disk_at_its_floor() {
         get(channel, "lock").await.err()
     });
     assert_eq!(expired.await.code(), tonic::Code::NotFound);
-    let partition = compact(channel).await.remove(0);
+    node
+}
+
+#[tokio::test]
+async fn a_table_deletes_expires_and_compacts_on_a_disk_at_its_floor() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = delete_and_expire_at_the_floor(directory.path(), indexed()).await;
+    let partition = compact(&node.channel).await.remove(0);
     // One value and two tombstones are left.
     assert_eq!((partition.hold, partition.compacted_records), (0, 3));
+}
+
+#[tokio::test]
+async fn a_table_without_compaction_deletes_and_expires_on_a_disk_at_its_floor() {
+    let directory = tempfile::tempdir().unwrap();
+    let table = v1::TopicConfig {
+        compact: Some(false),
+        ..indexed()
+    };
+    let node = delete_and_expire_at_the_floor(directory.path(), table).await;
+    assert_eq!(describe(&node.channel).await.unwrap()[0].end_offset, 6);
 }
 
 #[tokio::test]
