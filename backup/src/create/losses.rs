@@ -1,5 +1,6 @@
 //! Notices that a table has turned lost records into holes. A prune must keep the backup before that, which may have them.
 
+use kelda_client::Code;
 use kelda_proto::v1;
 
 use super::{Run, log::Log, reuse::Earlier};
@@ -17,10 +18,8 @@ impl AcceptTimes {
         topic: &v1::Topic,
         is_available: bool,
     ) -> Result<Self, Error> {
-        let is_table = |it: v1::TopicConfig| it.compact() || it.key_index();
-        if !topic.config.is_some_and(is_table) {
-            return Ok(Self(Some(Vec::new())));
-        } else if !is_available {
+        // A plain topic may have been a table when it accepted a loss.
+        if !is_available {
             return Ok(Self(None));
         }
         let request = v1::DescribeTableRequest {
@@ -28,6 +27,13 @@ impl AcceptTimes {
             topic_id: Some(topic.id),
         };
         let described = Box::pin(run.client.topics().describe_table(request)).await;
+        // A cluster with such an old node has no tables.
+        if described
+            .as_ref()
+            .is_err_and(|it| it.code() == Code::Unimplemented)
+        {
+            return Ok(Self(Some(Vec::new())));
+        }
         let described = described.map_err(Error::cannot(format!("describe table {}", topic.name)));
         let times = |it: v1::DescribeTableResponse| {
             Vec::from_iter(it.partitions.iter().map(|it| it.loss_accept_time_ms))

@@ -126,6 +126,15 @@ async fn a_damaged_carry_costs_only_its_own_keys() {
 
 #[tokio::test]
 async fn a_prune_keeps_the_last_backup_before_a_loss_was_accepted() {
+    prune_after_an_accepted_loss(&[]).await;
+}
+
+#[tokio::test]
+async fn a_prune_keeps_that_backup_of_a_topic_that_is_no_table_any_more() {
+    prune_after_an_accepted_loss(&["topic alter table --compact=false --key-index=false"]).await;
+}
+
+async fn prune_after_an_accepted_loss(commands: &[&str]) {
     let mut operator = Operator::with_table().await;
     operator.churn_with_mark().await;
     let sound = operator.json("backup create b");
@@ -142,6 +151,9 @@ async fn a_prune_keeps_the_last_backup_before_a_loss_was_accepted() {
     operator.cluster[0].start();
     operator.cluster.ready().await;
     operator.ok("topic compact table --accept-loss");
+    for command in commands {
+        operator.ok(command);
+    }
     for gone_back in [&["table"][..], &[]] {
         let created = operator.json("backup create b");
         assert_eq!(created["gone_back_topics"], serde_json::json!(gone_back));
