@@ -1,6 +1,7 @@
 package kelda
 
 import (
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -208,10 +209,11 @@ func (o *outbox) refuse(b *batch, err *Error, violations []*keldav1.RecordViolat
 		if b.copies--; b.copies == 0 {
 			o.putBack(b)
 		} else {
-			o.resolve(b, 0, err)
+			o.resolve(b, 0, refusalOf(b, err))
 		}
 	case !isOutOfOrder:
-		o.resolve(b, 0, err)
+		b.copies--
+		o.resolve(b, 0, refusalOf(b, err))
 	case b.copies == 0:
 		// It is behind a hole, or the broker has forgotten an idle session. It is surely not written.
 		o.putBack(b)
@@ -262,7 +264,7 @@ func (o *outbox) fail(err *Error, matches func(*batch) bool) {
 			return false
 		}
 		o.seal(b)
-		o.resolve(b, 0, err)
+		o.resolve(b, 0, refusalOf(b, err))
 		return true
 	}
 	for _, b := range slices.Clone(o.flying) {
@@ -272,6 +274,18 @@ func (o *outbox) fail(err *Error, matches func(*batch) bool) {
 		}
 	}
 	o.waiting = slices.DeleteFunc(o.waiting, failed)
+}
+
+// refusalOf returns the error of a batch. A refusal says nothing of a copy that it does not answer, so it then names the doubt.
+func refusalOf(b *batch, err *Error) *Error {
+	if b.copies == 0 || err.Retryable || err.Reason == "" {
+		return err
+	}
+	marked := *err
+	marked.Message += "; the record may have been written"
+	marked.Metadata = map[string]string{"outcome": "unknown"}
+	maps.Copy(marked.Metadata, err.Metadata)
+	return &marked
 }
 
 func (o *outbox) resolve(b *batch, baseOffset int64, err *Error) {

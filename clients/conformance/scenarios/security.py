@@ -14,13 +14,16 @@ from caller import (
     foreign_secrets,
     grants,
     nothing_opens,
+    send_error,
 )
 from case import Case
 from checks import Failure, all_of, cancel, is_error, require, same, until
 from member import Member, hold
+from proxy import DOWN
 from records import numbered, record, values
 from secure import Impostor
 
+from .producing import until_stored
 from .registry import scenario
 
 REVOKED = {"code": "UNAUTHENTICATED", "reason": "CREDENTIALS_REVOKED", "retryable": False}
@@ -207,3 +210,26 @@ async def removed_grant(case: Case) -> None:
     await case.cluster.run("auth", "revoke", case.name, f"--produce={topic}")
     await streams.producing_ends(**DENIED)
     await driver.deliver(bystander, [record("allowed")])
+
+
+@scenario(cluster="secure")
+async def refused_repeat_of_a_stored_batch(case: Case) -> None:
+    cluster, topic, proxy = case.cluster, await case.topic(replicas=1), await case.proxy()
+    files = Files(case, token_file=await cluster.token(case.name, f"--produce={topic}"))
+    driver, direct = await all_of(
+        case.driver(proxy.addresses[:1], ENDLESS_MS, **files.options),
+        case.driver(cluster.addresses[:1], ENDLESS_MS, **files.options),
+    )
+    producer, witness = await driver.open("producer", topic), await direct.open("producer", topic)
+    await driver.deliver(producer, [record("open")])
+    proxy.dropping = {DOWN}
+    sending = await driver.send(producer, [record("stored")])
+    await until_stored(cluster, topic, 2)
+    proxy.block()
+    await cluster.run("auth", "revoke", case.name, f"--produce={topic}")
+    await until("the node knows it", lambda: send_error(direct, witness))
+    proxy.restore()
+    stored, refused = (await sending.ok())["results"][0].get("error"), await send_error(driver, producer)
+    for what, error, outcome in ("the stored record", stored, "unknown"), ("the next one", refused, None):
+        is_error(what, error, **DENIED)
+        same(f"the outcome of {what}", (error.get("metadata") or {}).get("outcome"), outcome)

@@ -161,7 +161,7 @@ export class Outbox {
     if (error.retryable || (isOutOfOrder && hasPredecessor)) return true;
     this.#take(correlationId);
     this.#hasHole = true;
-    if (!isOutOfOrder) this.#settle(batch, error);
+    if (!isOutOfOrder) this.#settle(batch, batch.sends > 1 ? inDoubt(error) : error);
     else if (batch.sends === 1) this.#parked.push(batch);
     // An earlier copy may still be on its way, and so a repeat in a new epoch could double it.
     else this.#settle(batch, abandoned(error));
@@ -196,14 +196,15 @@ export class Outbox {
   expire(now: number, error: () => KeldaError): boolean {
     if (this.bytes === 0 || this.#firstExpiry() > now) return false;
     const late = new Set(this.batches().filter((batch) => this.#expiresAt(batch) <= now));
-    const wasSent = this.#sent.some((batch) => late.has(batch));
+    const lateSent = new Set(this.#sent.filter((batch) => late.has(batch)));
+    const wasSent = lateSent.size > 0;
     this.#sent = this.#sent.filter((batch) => !late.has(batch));
     this.#parked = this.#parked.filter((batch) => !late.has(batch));
     this.#queue = this.#queue.filter((batch) => !late.has(batch));
     const outcome = error();
     for (const batch of late) {
       this.#seal(batch);
-      this.#settle(batch, outcome);
+      this.#settle(batch, lateSent.has(batch) ? inDoubt(outcome) : outcome);
     }
     if (wasSent) {
       this.#hasHole = true;
@@ -339,4 +340,12 @@ export class Outbox {
 function abandoned(cause: KeldaError): KeldaError {
   const message = "an earlier batch of the partition has failed; this one may have been written";
   return new KeldaError("ABORTED", message, { cause });
+}
+
+/** A refusal says nothing of an attempt that it does not answer. */
+function inDoubt(error: KeldaError): KeldaError {
+  const { code, message, reason, retryable } = error;
+  if (retryable || reason === undefined) return error;
+  const details = { reason, retryable, metadata: { ...error.metadata, outcome: "unknown" } };
+  return new KeldaError(code, `${message}; the record may have been written`, details);
 }

@@ -89,6 +89,10 @@ class Outbox:
         batch = self._flying.pop(correlation_id, None)
         return batch if batch in self.batches else None
 
+    def is_in_doubt(self, batch: Batch) -> bool:
+        """Whether an attempt without a final answer may have written the batch."""
+        return batch.is_unsure or batch in self._flying.values()
+
     def succeed(self, batch: Batch) -> None:
         """Takes a batch out that is written."""
         self.batches.remove(batch)

@@ -354,8 +354,9 @@ class Sender:
             self._warnings.log("%d records for %s have failed: %s", count, self.topic, error)
         for batch in failed:
             batch.losses = self.losses
-            self.losses.add(batch, batch.count, error)
-            self._resolve(batch, error)
+            own = _in_doubt(error) if self.outbox.is_in_doubt(batch) else error
+            self.losses.add(batch, batch.count, own)
+            self._resolve(batch, own)
 
     def _resolve(self, batch: Batch, result: int | KeldaError) -> None:
         for index, error in batch.invalid.items():
@@ -366,6 +367,15 @@ class Sender:
         self._accumulator.release(batch)
         batch.resolve(result)
         self.room.set()
+
+
+def _in_doubt(error: KeldaError) -> KeldaError:
+    """A refusal says nothing of an attempt that it does not answer."""
+    if error.retryable or error.reason is None:
+        return error
+    marked = type(error)(f"{error}; the record may have been written")
+    vars(marked).update(vars(error), metadata={**error.metadata, "outcome": "unknown"})
+    return marked
 
 
 def _base_offset(ack: ProduceAck, batch: Batch) -> int:

@@ -313,7 +313,8 @@ impl Driver {
             return Some(Leave::Broken(error));
         }
         let entry = self.outbox.settle(correlation_id)?;
-        self.settle(entry, Err(error.clone()), false);
+        let own = results::refusal(&error, entry.sends > 1);
+        self.settle(entry, Err(own), false);
         if is_topic_gone(&error) || self.is_final(&error) {
             return Some(Leave::Refused(error));
         }

@@ -86,7 +86,8 @@ impl Driver {
     /// Fails all records. The producer MUST take no further ones meanwhile.
     pub(super) fn fail_all(&mut self, error: &Error) {
         for entry in self.outbox.take_all() {
-            self.settle(entry, Err(error.clone()), false);
+            let error = refusal(error, entry.sends > 0);
+            self.settle(entry, Err(error), false);
         }
         self.shared.lock().accumulator.seal_all();
         loop {
@@ -128,4 +129,19 @@ impl Driver {
         }
         self.shared.results.notify_waiters();
     }
+}
+
+/// The error of a batch. A refusal says nothing of an attempt that it does not answer, so it then names the doubt.
+pub(super) fn refusal(error: &Error, is_in_doubt: bool) -> Error {
+    let mut error = error.clone();
+    if is_in_doubt
+        && !error.retryable()
+        && let Error::Rpc {
+            message, metadata, ..
+        } = &mut error
+    {
+        message.push_str("; the record may have been written");
+        metadata.insert("outcome".to_owned(), "unknown".to_owned());
+    }
+    error
 }

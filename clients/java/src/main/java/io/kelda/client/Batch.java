@@ -24,6 +24,9 @@ final class Batch {
   /** Since when its delivery timeout runs. */
   long waitsSince;
 
+  /** An earlier stream may have written it. */
+  boolean isInDoubt;
+
   /** Its first record could have gone to any partition. */
   boolean isSticky;
 

@@ -126,6 +126,16 @@ public final class KeldaException extends RuntimeException {
         : new KeldaException(Status.Code.UNKNOWN, summary + ": " + cause, cause);
   }
 
+  /** For a batch with an attempt that this error does not answer. */
+  KeldaException inDoubt() {
+    if (isRetryable() || info.getReason().isEmpty()) {
+      return this;
+    }
+    ErrorInfo marked = info.toBuilder().putMetadata("outcome", "unknown").build();
+    String message = getMessage() + "; the record may have been written";
+    return new KeldaException(code, message, marked, retryDelay, null);
+  }
+
   static KeldaException timeout(String message) {
     return new KeldaException(Status.Code.DEADLINE_EXCEEDED, message);
   }

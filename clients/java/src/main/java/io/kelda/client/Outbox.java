@@ -51,9 +51,6 @@ final class Outbox {
     private long correlationId = UNSENT;
     private int refusals;
 
-    /** An earlier stream may have written it. */
-    private boolean isInDoubt;
-
     /** It is certainly not written, and waits for a new sequence. */
     private boolean isParked;
 
@@ -194,7 +191,7 @@ final class Outbox {
     endEpoch(error);
     // With the token of another principal, the batch is as surely not written as behind a hole.
     boolean isNotOwned = error.reason() == ErrorReason.ERROR_REASON_SESSION_NOT_OWNED;
-    if ((isOutOfOrder || isNotOwned) && !entry.isInDoubt) {
+    if ((isOutOfOrder || isNotOwned) && !entry.batch.isInDoubt) {
       entry.isParked = true;
       entry.correlationId = UNSENT;
       return Refusal.PARKED;
@@ -214,7 +211,7 @@ final class Outbox {
   /** The stream is gone. The next one gets the same batches, in order, with the same sequences. */
   void restart() {
     for (Entry entry : entries) {
-      entry.isInDoubt |= entry.correlationId != UNSENT;
+      entry.batch.isInDoubt |= entry.correlationId != UNSENT;
       entry.correlationId = UNSENT;
     }
   }
@@ -266,8 +263,8 @@ final class Outbox {
 
   private void recall(Entry entry) {
     // A copy on an earlier stream may still arrive, and must not meet its sequence again.
-    hasHole |= entry.isInDoubt;
-    entry.isInDoubt = false;
+    hasHole |= entry.batch.isInDoubt;
+    entry.batch.isInDoubt = false;
     entry.isParked = true;
     entry.correlationId = UNSENT;
     entry.refusals = 0;

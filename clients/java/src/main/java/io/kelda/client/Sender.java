@@ -390,7 +390,7 @@ final class Sender implements Runnable {
 
   private void fail(Batch batch, KeldaException error) {
     warn(batch.count(), error);
-    batch.fail(error);
+    batch.fail(batch.isInDoubt ? error.inDoubt() : error);
     resolve(batch);
   }
 
