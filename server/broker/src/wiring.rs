@@ -161,7 +161,8 @@ impl Broker {
             authenticator: resources.authenticator.clone(),
         };
         let residents: Vec<Arc<dyn Resident>> = vec![Arc::new(WriterKeeper), Arc::new(scheduler)];
-        let host = shared(Host::new(resources, lookup(), participants(), groups(), residents));
+        let host = Host::new(resources, lookup(), participants(), groups(), reader.clone(), residents);
+        let host = shared(host);
         let cuts = Cuts {
             lookup: lookup(), raft_groups: raft_groups(), readiness: readiness(), homes: homes(),
             host: host(), consumer_groups: groups(), turn: Mutex::new(()), kept: Notify::new(),

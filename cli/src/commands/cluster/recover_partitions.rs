@@ -39,7 +39,7 @@ const COMMITS_INTERVAL: Duration = Duration::from_millis(100);
 /// replicas of these partitions. The catalog must have a leader; otherwise see `kelda cluster recover`. After an interruption,
 /// run it again. It also takes any partition that has had no leader for a minute, and replaces a damaged partition of
 /// __transactions~state, whose nodes keep running. A tiered partition also keeps its uploaded records, with or without a survivor.
-/// If a call of Transact that was still committing has lost its records, the command names it and exits with 6.
+/// If committed transactions have lost their records, the command names those that the running nodes know of, and exits with 6.
 ///
 /// JSON: an array of objects with topic, topic_id, partition, lost_node_ids, survivor_id (null if no replica is left),
 /// kept_end_offset, kept_append_time_ms, recovery_count.
@@ -161,7 +161,7 @@ fn report_torn(torn: &[TornTransaction]) -> Result<(), Failure> {
     }
     name_torn(torn);
     let count = counted(torn.len(), "committed transaction");
-    let message = format!("the recovery has torn {count}; the other parts stay");
+    let message = format!("the recovery has torn at least {count}; the other parts stay");
     Err(Failure::new(Exit::Damaged, message))
 }
 

@@ -34,6 +34,8 @@ impl Transactions {
             if let Ok(Some(Answer::List(listed))) = answer {
                 all.transactions.extend(listed.transactions);
                 all.torn_transactions.extend(listed.torn_transactions);
+                all.unavailable_partitions
+                    .extend(listed.unavailable_partitions);
                 all.total_count += listed.total_count;
                 all.quiet_ms = all.quiet_ms.into_iter().chain(listed.quiet_ms).min();
             } else {

@@ -132,6 +132,9 @@ impl Commit {
                         let again = self.publish_partitions(&tenure, Some(&starts)).await;
                         starts.extend(again);
                     }
+                    let host = &tenure.host;
+                    host.ended
+                        .note(&host.lookup.catalog(), id, &self.stages, &starts);
                     self.open.pass = None;
                     *tenure.last_commit.locked() = Instant::now();
                 }

@@ -4,6 +4,7 @@
 //! its end. `rows.rs` commits the rows of all of them, `keys.rs` answers repeats, and `gate.rs` pauses them for a cut.
 
 mod commit;
+mod ended;
 mod gate;
 mod keys;
 mod metrics;
@@ -28,7 +29,7 @@ use tokio::sync::{Semaphore, watch};
 
 use super::participant::Participants;
 use crate::{
-    ConsumerGroups, Error, Resources,
+    ConsumerGroups, Error, Reader, Resources,
     directory::{Directory, lookup::TopicLookup},
     log::Stopped,
 };
@@ -65,7 +66,9 @@ pub(crate) struct Host {
     lookup: Arc<TopicLookup>,
     participants: Arc<Participants>,
     consumer_groups: Arc<ConsumerGroups>,
+    reader: Reader,
     residents: Vec<Arc<dyn Resident>>,
+    ended: ended::Ended,
     /// A permit for each byte of the plans that are being staged. They may outlive their calls, and so the budgets of those.
     room: Arc<Semaphore>,
     room_bytes: usize,
@@ -103,6 +106,7 @@ impl Host {
         lookup: Arc<TopicLookup>,
         participants: Arc<Participants>,
         consumer_groups: Arc<ConsumerGroups>,
+        reader: Reader,
         residents: Vec<Arc<dyn Resident>>,
     ) -> Self {
         let room_bytes = resources.config.in_flight_bytes_max;
@@ -115,7 +119,9 @@ impl Host {
             lookup,
             participants,
             consumer_groups,
+            reader,
             residents,
+            ended: ended::Ended::default(),
         }
     }
 

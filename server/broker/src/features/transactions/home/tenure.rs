@@ -4,6 +4,7 @@ use std::{
     any::Any,
     ops::Deref,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use futures::future::BoxFuture;
@@ -11,7 +12,7 @@ use kelda_machine::transaction::{DECISIONS, Home, OUTCOMES, Verdict};
 use kelda_proto::internal::v1::{TransactionIds, home_request::Call, home_response::Answer};
 use kelda_types::{PartitionNumber, lock::Locked as _};
 use prost::Message;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{Host, Replica, keys::KeyStore, open::Entry, rows::Queue, torn::Torn};
 use crate::{
@@ -21,6 +22,9 @@ use crate::{
     tenure::{self, ASK_AGAIN, Leadership},
     transactions::homes::Answered,
 };
+
+/// How long a list waits for recovered partitions to tell what they have lost.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A time in which this node alone decides the transactions of a home.
 pub(crate) struct Tenure {
@@ -127,7 +131,14 @@ impl Tenure {
                 Call::Run(plan) => Some(Answer::Outcome(self.run(plan, Vec::new()).await?)),
                 Call::Recall(key) => self.recall(&self.claim(key).await?)?.map(Answer::Outcome),
                 Call::Ask(asked) => Some(Answer::Ended(self.ask(asked).await)),
-                Call::List(request) => Some(Answer::List(self.list(request.age_ms_min))),
+                Call::List(request) => {
+                    let checked = timeout(CHECK_TIMEOUT, Box::pin(self.check_ended())).await;
+                    let mut listed = self.list(request.age_ms_min);
+                    if !matches!(checked, Ok(Ok(()))) {
+                        listed.unavailable_partitions.push(self.number.0);
+                    }
+                    Some(Answer::List(listed))
+                }
                 call => {
                     let serving = self
                         .host

@@ -4,7 +4,9 @@ use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 
 use kelda_machine::{catalog::Catalog, transaction::format_id};
 use kelda_proto::{
-    internal::v1::{PartitionReceipt, SharePlace, TransactionId, TransactionStages},
+    internal::v1::{
+        PartitionReceipt, PartitionRecovery, SharePlace, TransactionId, TransactionStages,
+    },
     v1::TornTransaction,
 };
 use kelda_types::{PartitionNumber, lock::Locked as _};
@@ -77,8 +79,14 @@ impl Tenure {
     }
 }
 
+/// `None` if the topic is deleted.
+pub(super) fn recovery(catalog: &Catalog, place: &SharePlace) -> Option<PartitionRecovery> {
+    let topic = catalog
+        .topic(&place.topic)
+        .filter(|it| it.id.0 == place.topic_id)?;
+    Some(topic.partition(PartitionNumber(place.partition))?.recovery)
+}
+
 pub(super) fn recovery_count(catalog: &Catalog, place: &SharePlace) -> u32 {
-    let topic = catalog.topic(&place.topic);
-    let placed = topic.and_then(|it| it.partition(PartitionNumber(place.partition)));
-    placed.map_or(0, |it| it.recovery.count)
+    recovery(catalog, place).map_or(0, |it| it.count)
 }
