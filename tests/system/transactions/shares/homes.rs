@@ -223,9 +223,9 @@ async fn a_recovery_without_a_survivor_names_transactions_that_have_ended() {
     assert!(!named.is_empty() && named.is_subset(&ended), "{named:?}");
 }
 
-/// Commits some transactions, and if it `loses`, further ones while the survivor of `right` is down. Returns the result
-/// of the recovery, and those further ones.
-async fn recover_survivor(loses: bool) -> (Option<i32>, BTreeSet<String>, BTreeSet<String>) {
+/// Commits some transactions, and if it `loses`, further ones while the survivor of `right` is down. Returns the cluster
+/// and the place of the survivor, and those further ones.
+async fn leave_a_survivor(loses: bool) -> (Cluster, usize, BTreeSet<String>) {
     let mut cluster = Cluster::start_with(&[["--rebalance-interval=1h"]; 5]).await;
     cluster.create_topic("left", 1, 5).await;
     cluster.create_topic("right", 1, 3).await;
@@ -247,19 +247,22 @@ async fn recover_survivor(loses: bool) -> (Option<i32>, BTreeSet<String>, BTreeS
         cluster[survivor].start();
         cluster[survivor].ready(5).await;
     }
-    let (code, named) = recover(&cluster, survivor).await;
-    (code, named, lost)
+    (cluster, survivor, lost)
 }
 
 #[tokio::test]
 async fn a_stale_survivor_tears_only_the_ended_transactions_that_it_has_missed() {
-    let (code, named, lost) = recover_survivor(true).await;
+    let (cluster, survivor, lost) = leave_a_survivor(true).await;
+    let (code, named) = recover(&cluster, survivor).await;
     assert_eq!(code, Some(6));
     assert!(!named.is_empty() && named.is_subset(&lost), "{named:?}");
 }
 
 #[tokio::test]
 async fn a_survivor_with_all_records_tears_no_transaction() {
-    let (code, named, _) = recover_survivor(false).await;
-    assert_eq!((code, named), (Some(0), BTreeSet::new()));
+    let (cluster, survivor, _) = leave_a_survivor(false).await;
+    assert_eq!(
+        recover(&cluster, survivor).await,
+        (Some(0), BTreeSet::new())
+    );
 }

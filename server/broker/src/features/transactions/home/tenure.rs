@@ -4,7 +4,6 @@ use std::{
     any::Any,
     ops::Deref,
     sync::{Arc, Mutex},
-    time::Duration,
 };
 
 use futures::future::BoxFuture;
@@ -12,7 +11,7 @@ use kelda_machine::transaction::{DECISIONS, Home, OUTCOMES, Verdict};
 use kelda_proto::internal::v1::{TransactionIds, home_request::Call, home_response::Answer};
 use kelda_types::{PartitionNumber, lock::Locked as _};
 use prost::Message;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::{Host, Replica, keys::KeyStore, open::Entry, rows::Queue, torn::Torn};
 use crate::{
@@ -22,9 +21,6 @@ use crate::{
     tenure::{self, ASK_AGAIN, Leadership},
     transactions::homes::Answered,
 };
-
-/// How long a list waits for recovered partitions to tell what they have lost.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A time in which this node alone decides the transactions of a home.
 pub(crate) struct Tenure {
@@ -132,9 +128,9 @@ impl Tenure {
                 Call::Recall(key) => self.recall(&self.claim(key).await?)?.map(Answer::Outcome),
                 Call::Ask(asked) => Some(Answer::Ended(self.ask(asked).await)),
                 Call::List(request) => {
-                    let checked = timeout(CHECK_TIMEOUT, Box::pin(self.check_ended())).await;
+                    let is_checked = self.check_ended().await;
                     let mut listed = self.list(request.age_ms_min);
-                    if !matches!(checked, Ok(Ok(()))) {
+                    if !is_checked {
                         listed.unavailable_partitions.push(self.number.0);
                     }
                     Some(Answer::List(listed))
