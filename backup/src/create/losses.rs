@@ -10,6 +10,7 @@ use crate::{
 };
 
 /// When each partition of a topic last accepted a loss. `None`: an unavailable partition has failed the call.
+#[derive(Clone)]
 pub(super) struct AcceptTimes(Option<Vec<i64>>);
 
 impl AcceptTimes {
@@ -59,6 +60,12 @@ impl AcceptTimes {
         (time_ms.is_some() && time_ms != last.loss_accept_time_ms)
             || (self.0.is_none() && has_new_base())
     }
+}
+
+/// Whether a loss may have been accepted during the copy of a topic. Only a table does that, and its pass leaves a base.
+pub(super) fn may_be_new(topic: &v1::Topic, copies: &[Partition]) -> bool {
+    let is_table = |it: v1::TopicConfig| it.compact() || it.key_index();
+    topic.config.is_some_and(is_table) || copies.iter().any(|it| it.compacted_offset() > 0)
 }
 
 /// Takes the times from before and after the copies. A loss that is accepted between them begins a history both now and in the
