@@ -38,7 +38,7 @@ func (d Delivery) Done() <-chan struct{} {
 // Wait returns the result of the record. If ctx ends first, the producer still goes on with the record.
 //
 // After an error, the record may have been written, whatever the code: a batch whose ack was lost fails with the error that
-// keeps the producer from repeating it, such as Unauthenticated.
+// keeps the producer from repeating it, such as Unauthenticated. A refusal then has the "outcome" "unknown" in its Metadata.
 //
 // The exception is [ErrInvalidRecord]: the record does not fit the schema, is not written, and fails alone. See [Violation].
 func (d Delivery) Wait(ctx context.Context) (Receipt, error) {

@@ -180,7 +180,11 @@ func (o *outbox) ack(ack *keldav1.ProduceAck) *Error {
 // refuse takes the error of a flying batch.
 func (o *outbox) refuse(b *batch, err *Error, violations []*keldav1.RecordViolation) *Error {
 	b.refusals++
-	if err.Retryable || err.Reason == ErrProducerFenced || err.Reason == ErrUnknownTopic || err.Reason == ErrTopicReplaced {
+	if err.Retryable {
+		return err
+	}
+	if err.Reason == ErrProducerFenced || err.Reason == ErrUnknownTopic || err.Reason == ErrTopicReplaced {
+		b.copies--
 		return err
 	}
 	isOutOfOrder := err.Reason == ErrSequenceOutOfOrder && b.sequence > 0
@@ -276,9 +280,12 @@ func (o *outbox) fail(err *Error, matches func(*batch) bool) {
 	o.waiting = slices.DeleteFunc(o.waiting, failed)
 }
 
+// refusalCodes are those with which a proxy refuses a stream. It gives no reason.
+var refusalCodes = []codes.Code{codes.PermissionDenied, codes.Unauthenticated}
+
 // refusalOf returns the error of a batch. A refusal says nothing of a copy that it does not answer, so it then names the doubt.
 func refusalOf(b *batch, err *Error) *Error {
-	if b.copies == 0 || err.Retryable || err.Reason == "" {
+	if b.copies == 0 || err.Retryable || !slices.Contains(refusalCodes, err.Code) && err.Reason == "" {
 		return err
 	}
 	marked := *err

@@ -169,6 +169,12 @@ export class Outbox {
     return false;
   }
 
+  /** Takes an ack that refuses the whole producer: that attempt has not written its batch. */
+  discount(correlationId: bigint): void {
+    const batch = this.#inFlight.get(correlationId);
+    if (batch) batch.sends--;
+  }
+
   /** The stream is gone: the batches on it must be sent again. */
   restart(): void {
     this.#inFlight.clear();
@@ -196,15 +202,15 @@ export class Outbox {
   expire(now: number, error: () => KeldaError): boolean {
     if (this.bytes === 0 || this.#firstExpiry() > now) return false;
     const late = new Set(this.batches().filter((batch) => this.#expiresAt(batch) <= now));
-    const lateSent = new Set(this.#sent.filter((batch) => late.has(batch)));
-    const wasSent = lateSent.size > 0;
+    const wasSent = this.#sent.some((batch) => late.has(batch));
+    const doubtful = new Set(this.#sent.filter((batch) => batch.sends > 0));
     this.#sent = this.#sent.filter((batch) => !late.has(batch));
     this.#parked = this.#parked.filter((batch) => !late.has(batch));
     this.#queue = this.#queue.filter((batch) => !late.has(batch));
     const outcome = error();
     for (const batch of late) {
       this.#seal(batch);
-      this.#settle(batch, lateSent.has(batch) ? inDoubt(outcome) : outcome);
+      this.#settle(batch, doubtful.has(batch) ? inDoubt(outcome) : outcome);
     }
     if (wasSent) {
       this.#hasHole = true;
@@ -345,7 +351,8 @@ function abandoned(cause: KeldaError): KeldaError {
 /** A refusal says nothing of an attempt that it does not answer. */
 function inDoubt(error: KeldaError): KeldaError {
   const { code, message, reason, retryable } = error;
-  if (retryable || reason === undefined) return error;
+  const isRefusal = reason !== undefined || ["PERMISSION_DENIED", "UNAUTHENTICATED"].includes(code);
+  if (retryable || !isRefusal) return error;
   const details = { reason, retryable, metadata: { ...error.metadata, outcome: "unknown" } };
   return new KeldaError(code, `${message}; the record may have been written`, details);
 }

@@ -181,7 +181,10 @@ export class Sender {
     if (throttledMs > 0n) this.#throttled(Number(throttledMs));
     if (result.case === "error") {
       const error = KeldaError.fromStatus(result.value);
-      if (REFUSALS.includes(error.reason ?? "")) throw error;
+      if (REFUSALS.includes(error.reason ?? "")) {
+        outbox.discount(correlationId);
+        throw error;
+      }
       if (!outbox.refuse(correlationId, error, invalidRecords)) return;
       throw new KeldaError(error.code, error.message, { ...error, retryable: true });
     }

@@ -5,6 +5,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from time import monotonic
 
+from grpc import StatusCode
+
 from kelda import _tracing
 from kelda._log import Throttle, Wait, Warnings
 from kelda._net.backoff import Backoff
@@ -51,6 +53,7 @@ _THROTTLED_MS = 500
 _SESSION_LOST = (ProducerFencedError, SessionNotOwnedError)
 # In an ack, these are about the whole producer.
 _REFUSALS = (*_SESSION_LOST, TopicReplacedError, UnknownTopicError)
+_PROXY_REFUSALS = (StatusCode.PERMISSION_DENIED, StatusCode.UNAUTHENTICATED)
 
 
 class Sender:
@@ -326,7 +329,7 @@ class Sender:
                 self.outbox.postpone(batch)
                 return
         if error.retryable or isinstance(error, _REFUSALS):
-            batch.is_unsure = True
+            batch.is_unsure |= error.retryable
             raise error
         self._fail(lambda other: other is batch, error)
 
@@ -371,7 +374,7 @@ class Sender:
 
 def _in_doubt(error: KeldaError) -> KeldaError:
     """A refusal says nothing of an attempt that it does not answer."""
-    if error.retryable or error.reason is None:
+    if error.retryable or (error.reason is None and error.code not in _PROXY_REFUSALS):
         return error
     marked = type(error)(f"{error}; the record may have been written")
     vars(marked).update(vars(error), metadata={**error.metadata, "outcome": "unknown"})

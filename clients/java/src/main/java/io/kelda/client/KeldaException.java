@@ -128,7 +128,8 @@ public final class KeldaException extends RuntimeException {
 
   /** For a batch with an attempt that this error does not answer. */
   KeldaException inDoubt() {
-    if (isRetryable() || info.getReason().isEmpty()) {
+    boolean isDenied = code == Status.Code.PERMISSION_DENIED || code == Status.Code.UNAUTHENTICATED;
+    if (isRetryable() || (info.getReason().isEmpty() && !isDenied)) {
       return this;
     }
     ErrorInfo marked = info.toBuilder().putMetadata("outcome", "unknown").build();

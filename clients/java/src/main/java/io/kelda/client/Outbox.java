@@ -200,6 +200,11 @@ final class Outbox {
     return Refusal.FAILED;
   }
 
+  /** Takes an ack that refuses the whole producer: that attempt has not written its batch. */
+  void discount(Entry entry) {
+    entry.correlationId = UNSENT;
+  }
+
   /** After a final error, further batches need the next epoch. */
   void endEpoch(KeldaException error) {
     hasHole = true;

@@ -257,6 +257,7 @@ final class Sender implements Runnable {
   private void refused(Outbox.Entry entry, KeldaException error, List<RecordViolation> violations) {
     if (error.reason() == ErrorReason.ERROR_REASON_UNKNOWN_TOPIC
         || error.reason() == ErrorReason.ERROR_REASON_TOPIC_REPLACED) {
+      outbox.discount(entry);
       suspend(error);
       return;
     }
