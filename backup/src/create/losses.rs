@@ -42,6 +42,21 @@ impl AcceptTimes {
         Ok(Self(run.unless_skipped(described)?.map(times)))
     }
 
+    /// The times after the copies. Only a table accepts a loss, and its pass leaves a base.
+    pub(super) async fn again(
+        &self,
+        run: &Run<'_>,
+        topic: &v1::Topic,
+        copies: &[Partition],
+        is_available: bool,
+    ) -> Result<Self, Error> {
+        let is_table = |it: v1::TopicConfig| it.compact() || it.key_index();
+        if topic.config.is_some_and(is_table) || copies.iter().any(|it| it.compacted_offset() > 0) {
+            return Self::read(run, topic, is_available).await;
+        }
+        Ok(self.clone())
+    }
+
     /// The time that the manifest keeps for a partition.
     fn of(&self, partition: usize, last: Option<&Partition>) -> Option<i64> {
         match &self.0 {
@@ -60,12 +75,6 @@ impl AcceptTimes {
         (time_ms.is_some() && time_ms != last.loss_accept_time_ms)
             || (self.0.is_none() && has_new_base())
     }
-}
-
-/// Whether a loss may have been accepted during the copy of a topic. Only a table does that, and its pass leaves a base.
-pub(super) fn may_be_new(topic: &v1::Topic, copies: &[Partition]) -> bool {
-    let is_table = |it: v1::TopicConfig| it.compact() || it.key_index();
-    topic.config.is_some_and(is_table) || copies.iter().any(|it| it.compacted_offset() > 0)
 }
 
 /// Takes the times from before and after the copies. A loss that is accepted between them begins a history both now and in the

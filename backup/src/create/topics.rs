@@ -102,10 +102,7 @@ pub(super) async fn copy(
             continue;
         };
         let is_available = ranges.iter().all(Option::is_some);
-        let after = match losses::may_be_new(topic, &partitions) {
-            true => AcceptTimes::read(run, topic, is_available).await,
-            false => Ok(before.clone()),
-        };
+        let after = before.again(run, topic, &partitions, is_available).await;
         let Some(after) = unless_gone(run, topic, after)? else {
             continue;
         };
