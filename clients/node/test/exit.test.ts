@@ -44,7 +44,9 @@ test("a program whose records have failed unseen fails", async (t) => {
   const broker = producing(() => Promise.reject(refusal(5, "UNKNOWN_TOPIC")));
   const { code, stderr } = await program(t, broker, ENQUEUE);
   assert.equal(code, 1);
-  assert.match(stderr, /3 records have failed: UNKNOWN_TOPIC\n.*3 records were not stored/);
+  // The stream ends before the ack.
+  const failed = "3 records have failed: UNKNOWN_TOPIC; the record may have been written";
+  assert.match(stderr, new RegExp(`${failed}\\n.*3 records were not stored`));
 });
 
 test("a producer can keep the process alive until its close", async (t) => {

@@ -70,9 +70,9 @@ public final class Producer implements AutoCloseable {
    *
    * @param record the record
    * @return where it is written, or a {@link KeldaException}. After a retryable error, CANCELLED or
-   *     SEQUENCE_OUT_OF_ORDER it may have been written all the same; also after INTERNAL, a
-   *     failure to connect, or a refusal whose metadata has the {@code outcome} "unknown". A record
-   *     that is too large fails alone, with INVALID_ARGUMENT.
+   *     SEQUENCE_OUT_OF_ORDER it may have been written all the same; also after INTERNAL, a failure
+   *     to connect, or a refusal whose metadata has the {@code outcome} "unknown". A record that is
+   *     too large fails alone, with INVALID_ARGUMENT.
    */
   public CompletableFuture<Receipt> send(ProducerRecord record) {
     var result = new Result<Receipt>(unseen);
