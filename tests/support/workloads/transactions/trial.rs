@@ -1,6 +1,9 @@
 //! An operator's calls around the transactions.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Once,
+    time::{Duration, Instant},
+};
 
 use futures::future::join_all;
 use kelda_proto::v1::{
@@ -62,11 +65,14 @@ pub(super) async fn lead(node: &Channel, (topic, partition): (&str, i32), node_i
         node_id,
         topic_id: None,
     };
+    let (started, told) = (Instant::now(), Once::new());
     eventually("a leader is moved", || async {
         let mut service = ClusterServiceClient::new(node.clone());
-        attempt(service.transfer_leadership(request.clone()))
-            .await
-            .ok()
+        let moved = attempt(service.transfer_leadership(request.clone())).await;
+        if moved.is_err() && started.elapsed() > SETTLED_WITHIN {
+            told.call_once(|| eprintln!("{request:?} keeps failing: {moved:?}"));
+        }
+        moved.ok()
     })
     .await;
 }
