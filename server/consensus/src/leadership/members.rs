@@ -269,20 +269,32 @@ impl Group {
 
     /// Hands leadership to a sound voter that has the log and answers, if this node leads. Returns whether that one leads now.
     pub async fn transfer_to(&self, next: NodeId, patience: Duration) -> bool {
-        if !self.confirm_lead().await || !self.members().voters.contains(&next) {
+        if !self.confirm_lead().await {
             return false;
         }
         if next == *self.raft.node_id() {
             return true;
         }
-        let is_fit = self.is_heard(next)
-            && can_lead(&self.peers, &self.seat, next).await
-            && self.keep_pace(&BTreeSet::from([next])).await;
-        if !is_fit {
+        if let Some(reason) = self.why_unfit(next).await {
+            tracing::info!(raft_group = %self.id(), node = %next, reason, "a replica cannot take the lead now");
             return false;
         }
         self.transfer(next, patience).await;
         self.leader() == Some(next)
+    }
+
+    async fn why_unfit(&self, next: NodeId) -> Option<&'static str> {
+        if !self.members().voters.contains(&next) {
+            Some("it does not vote")
+        } else if !self.is_heard(next) {
+            Some("its node is silent")
+        } else if !can_lead(&self.peers, &self.seat, next).await {
+            Some("it does not answer that it is sound")
+        } else if !self.keep_pace(&BTreeSet::from([next])).await {
+            Some("it lacks a part of the log")
+        } else {
+            None
+        }
     }
 
     /// Tells whenever the leader or the members may have changed. The first time may be for nothing.
