@@ -80,6 +80,11 @@ fn report_missing(listed: &ListTransactionsResponse) -> Result<(), Failure> {
     if total > shown as i64 {
         write_stderr(&format!("note: these are the oldest {shown} of {total}"));
     }
+    if listed.unchecked_count > 0 {
+        write_stderr(
+            "note: if there was a forced recovery, it may have torn further transactions: not all are checked yet",
+        );
+    }
     if listed.unavailable_partitions.is_empty() {
         return Ok(());
     }

@@ -12,6 +12,7 @@ mod recover_partitions;
 mod remove;
 mod stalls;
 mod status;
+mod torn_transactions;
 mod transfer;
 mod watch;
 

@@ -1,7 +1,7 @@
 //! `kelda cluster recover-partitions`.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     io::{self, IsTerminal as _},
     time::Duration,
 };
@@ -11,27 +11,20 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kelda_client::{Client, Error};
 use kelda_proto::{
     GROUPS_TOPIC, TRANSACTIONS_TOPIC,
-    v1::{
-        ListLostPartitionsRequest, ListTransactionsRequest, LostPartition, TornTransaction,
-        TransactionState, watch_cluster_response::Event,
-    },
+    v1::{ListLostPartitionsRequest, LostPartition, watch_cluster_response::Event},
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
+use super::torn_transactions::damage_since;
 use crate::{
     client::ClientOptions,
-    commands::{
-        confirm::confirmed, dlq::view::time, node_names::NodeNames, transaction::describe_torn,
-    },
+    commands::{confirm::confirmed, dlq::view::time, node_names::NodeNames},
     failure::{Exit, Failure},
     output::{OutputOption, Table, counted, write_stderr},
 };
 
 /// Partitions that are recovered at a time.
 const AT_ONCE: usize = 16;
-/// How long the transactions that have waited for these partitions may take to end, and the pause between two looks.
-const COMMITS_TIMEOUT: Duration = Duration::from_secs(5);
-const COMMITS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Force partitions that have lost most of their replicas to go on with what is left; says what may be lost, and asks
 ///
@@ -39,7 +32,7 @@ const COMMITS_INTERVAL: Duration = Duration::from_millis(100);
 /// replicas of these partitions. The catalog must have a leader; otherwise see `kelda cluster recover`. After an interruption,
 /// run it again. It also takes any partition that has had no leader for a minute, and replaces a damaged partition of
 /// __transactions~state, whose nodes keep running. A tiered partition also keeps its uploaded records, with or without a survivor.
-/// If committed transactions have lost their records, the command names those that the running nodes know of, and exits with 6.
+/// If committed transactions have lost records, offsets or acks, the command names the newest of them, and exits with 6.
 ///
 /// JSON: an array of objects with topic, topic_id, partition, lost_node_ids, survivor_id (null if no replica is left),
 /// kept_end_offset, kept_append_time_ms, recovery_count.
@@ -90,7 +83,7 @@ impl RecoverPartitions {
         let began = Instant::now();
         if let Err(failure) = recover(client, &lost, options.timeout).await {
             // The next run takes only the other partitions, and would not name these.
-            name_torn(&torn_since(client, began).await);
+            let _ = damage_since(client, began, &lost).await.report();
             return Err(failure);
         }
         write_stderr(&format!(
@@ -101,7 +94,7 @@ impl RecoverPartitions {
                 "readers and consumer groups stop at the lost offsets: pass them with kelda consume --skip-damaged, and kelda group alter GROUP --skip-damaged; a table serves its keys again after kelda topic compact TOPIC --accept-loss",
             );
         }
-        report_torn(&torn_since(client, began).await)
+        damage_since(client, began, &lost).await.report()
     }
 }
 
@@ -118,51 +111,6 @@ async fn recover(client: &Client, lost: &[LostPartition], limit: Duration) -> Re
             "the recovery is ordered, but not all partitions have a leader yet: see kelda cluster health --wait, and for a tiered one the log of its node",
         )),
     }
-}
-
-/// Waits for the transactions that are committing now. Other lost partitions may hold them up, so the wait has an end.
-async fn torn_since(client: &Client, began: Instant) -> Vec<TornTransaction> {
-    let (led, mut torn) = (Instant::now(), BTreeMap::new());
-    let waiting = async {
-        loop {
-            let age_ms_min = led.elapsed().as_millis() as i64;
-            let listed = client.list_transactions(ListTransactionsRequest { age_ms_min });
-            let listed = listed.await?;
-            // A home forgets them when its leader changes, so an earlier answer may have more.
-            let new = listed.torn_transactions.into_iter();
-            let new = new.filter(|it| it.age_ms <= began.elapsed().as_millis() as i64);
-            torn.extend(new.map(|it| (it.transaction_id.clone(), it)));
-            let mut states = listed.transactions.iter().map(|it| it.state());
-            if listed.unavailable_partitions.is_empty()
-                && states.all(|it| it != TransactionState::Committing)
-            {
-                return Ok(());
-            }
-            sleep(COMMITS_INTERVAL).await;
-        }
-    };
-    match timeout(COMMITS_TIMEOUT, waiting).await {
-        // A cluster that does not know the call has no transactions.
-        Ok(Ok(()) | Err(Error::Unsupported { .. })) => {}
-        _ => write_stderr(
-            "not all transactions are known to have ended, so further ones may be torn: see kelda transaction list",
-        ),
-    }
-    torn.into_values().collect()
-}
-
-fn name_torn(torn: &[TornTransaction]) {
-    torn.iter().for_each(|it| write_stderr(&describe_torn(it)));
-}
-
-fn report_torn(torn: &[TornTransaction]) -> Result<(), Failure> {
-    if torn.is_empty() {
-        return Ok(());
-    }
-    name_torn(torn);
-    let count = counted(torn.len(), "committed transaction");
-    let message = format!("the recovery has torn at least {count}; the other parts stay");
-    Err(Failure::new(Exit::Damaged, message))
 }
 
 fn ask(count: &str) -> Result<(), Failure> {

@@ -282,6 +282,8 @@ impl ConsumerGroup {
                 earlier_deaths: (self.deaths >> u64::BITS) as u64,
                 wake_ms: self.wake_ms,
                 letter_offset: self.letter_offset,
+                recovery_count: self.transactions.recovered.0,
+                recovered_lease_id: self.transactions.recovered.1,
             }),
             Key::Member(id) => Row::Member(self.members.get(id)?.stored.clone()),
             Key::Position(id) => Row::Position(self.partitions.get(id)?.stored.clone()),
@@ -374,6 +376,7 @@ impl ConsumerGroup {
         let is_sound = are_counters(counts) && counters.epoch.max(counters.lease_id) <= COUNTER_MAX;
         ensure(is_sound, "a counter is out of range")?;
         (self.epoch, self.lease_id, self.counts) = (counters.epoch, counters.lease_id, counts);
+        self.transactions.recovered = (counters.recovery_count, counters.recovered_lease_id);
         self.deaths =
             u128::from(counters.earlier_deaths) << u64::BITS | u128::from(counters.deaths);
         (self.wake_ms, self.letter_offset) = (counters.wake_ms, counters.letter_offset);

@@ -14,13 +14,16 @@ pub const ROWS: &str = "~";
 pub const DECISIONS: u8 = b'd';
 /// The first byte of the key of an outcome.
 pub const OUTCOMES: u8 = b'k';
+/// The first byte of the key of a published share.
+pub const SHARES: u8 = b'p';
 /// The first byte of the key of a schedule.
 pub const SCHEDULES: u8 = b's';
 
 /// The message in a row, by the first byte of its key.
-pub(crate) const ROW_MESSAGES: [(u8, &str); 4] = [
+pub(crate) const ROW_MESSAGES: [(u8, &str); 5] = [
     (DECISIONS, "StoredDecision"),
     (OUTCOMES, "StoredOutcome"),
+    (SHARES, "StoredShare"),
     (SCHEDULES, "StoredSchedule"),
     (b'w', "StoredWriter"),
 ];

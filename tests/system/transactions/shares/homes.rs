@@ -1,6 +1,6 @@
 //! Stages end although their home is damaged, and a commit that loses a share ends, and is named as torn.
 
-use std::{collections::BTreeSet, fs};
+use std::fs;
 
 use futures::future::join;
 use kelda_proto::v1::transaction_service_client::TransactionServiceClient;
@@ -138,7 +138,7 @@ async fn lose_part_of_commit(locked: &str) -> (Cluster, usize, Share, String) {
 }
 
 /// The exit code and the standard error of a command.
-async fn run(cluster: &Cluster, at: usize, line: &str) -> (Option<i32>, String) {
+pub(super) async fn run(cluster: &Cluster, at: usize, line: &str) -> (Option<i32>, String) {
     let mut command = cluster[at].options.command();
     command.args(line.split(' '));
     command.args([
@@ -178,91 +178,4 @@ async fn a_forced_recovery_that_undoes_a_publish_tears_the_commit_that_waits_els
         said.contains(&named).then_some(())
     })
     .await;
-}
-
-/// Commits enough transactions to `left` and `right` that every node is the home of some. Returns their ids.
-async fn commit_some(cluster: &Cluster, at: usize, name: &str) -> BTreeSet<String> {
-    let (node, mut ids) = (
-        support::cluster::channel(cluster[at].address()),
-        BTreeSet::new(),
-    );
-    for number in 0..64 {
-        let request = v1::TransactRequest {
-            idempotency_key: format!("{name}-{number}"),
-            ..appending(["left", "right"].map(|it| append(it, 0, &[name])))
-        };
-        let committed = eventually("a transaction commits", async || {
-            transact(&node, request.clone()).await.ok()
-        });
-        ids.insert(committed.await.transaction_id);
-    }
-    ids
-}
-
-/// The exit code of a recovery, and the transactions that it names.
-async fn recover(cluster: &Cluster, at: usize) -> (Option<i32>, BTreeSet<String>) {
-    let (code, said) = run(cluster, at, "cluster recover-partitions --yes").await;
-    assert!(said.contains("recovered "), "{said}");
-    let named = said.lines().filter_map(|line| {
-        let id = line.strip_suffix(" lost its part in topic right")?;
-        Some(id.strip_prefix("transaction ")?.to_owned())
-    });
-    (code, named.collect())
-}
-
-#[tokio::test]
-async fn a_recovery_without_a_survivor_names_transactions_that_have_ended() {
-    let mut cluster = Cluster::start_with(&[["--rebalance-interval=1h"]; 3]).await;
-    cluster.create_topic("left", 1, 3).await;
-    cluster.create_topic("right", 1, 1).await;
-    let ended = commit_some(&cluster, 0, "lost").await;
-    let lost = cluster.leader("right", 0, None).await;
-    cluster[lost].kill();
-    let (code, named) = recover(&cluster, (lost + 1) % 3).await;
-    assert_eq!(code, Some(6));
-    assert!(!named.is_empty() && named.is_subset(&ended), "{named:?}");
-}
-
-/// Commits some transactions, and if it `loses`, further ones while the survivor of `right` is down. Returns the cluster
-/// and the place of the survivor, and those further ones.
-async fn leave_a_survivor(loses: bool) -> (Cluster, usize, BTreeSet<String>) {
-    let mut cluster = Cluster::start_with(&[["--rebalance-interval=1h"]; 5]).await;
-    cluster.create_topic("left", 1, 5).await;
-    cluster.create_topic("right", 1, 3).await;
-    commit_some(&cluster, 0, "kept").await;
-    operator::at_rest(&cluster, 0).await;
-    let (ids, topic) = (cluster.ids().await, cluster.topic(0, "right").await);
-    let replicas = &topic.partitions[0].replicas;
-    let mut old =
-        Vec::from_iter((0..5).filter(|at| replicas.iter().any(|it| it.node_id == ids[*at])));
-    let leader = cluster.leader("right", 0, None).await;
-    old.sort_by_key(|it| *it != leader);
-    let (survivor, mut lost) = (old.remove(if loses { 2 } else { 0 }), BTreeSet::new());
-    if loses {
-        cluster[survivor].terminate().await;
-        lost = commit_some(&cluster, leader, "lost").await;
-    }
-    old.iter().for_each(|at| cluster[*at].kill());
-    if loses {
-        cluster[survivor].start();
-        cluster[survivor].ready(5).await;
-    }
-    (cluster, survivor, lost)
-}
-
-#[tokio::test]
-async fn a_stale_survivor_tears_only_the_ended_transactions_that_it_has_missed() {
-    let (cluster, survivor, lost) = leave_a_survivor(true).await;
-    let (code, named) = recover(&cluster, survivor).await;
-    assert_eq!(code, Some(6));
-    assert!(!named.is_empty() && named.is_subset(&lost), "{named:?}");
-}
-
-#[tokio::test]
-async fn a_survivor_with_all_records_tears_no_transaction() {
-    let (cluster, survivor, _) = leave_a_survivor(false).await;
-    assert_eq!(
-        recover(&cluster, survivor).await,
-        (Some(0), BTreeSet::new())
-    );
 }

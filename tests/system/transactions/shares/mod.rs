@@ -3,6 +3,7 @@
 mod backup;
 mod checks;
 mod conditions;
+mod ended;
 mod full_passes;
 mod homes;
 mod locks;

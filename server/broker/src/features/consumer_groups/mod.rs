@@ -302,7 +302,7 @@ fn check_name(name: &str) -> Result<(), Error> {
 }
 
 /// The partition of `__groups` that stores a consumer group.
-fn partition_of(group: &str) -> i32 {
+pub(crate) fn partition_of(group: &str) -> i32 {
     partition_for_key(group.as_bytes(), PARTITIONS).cast_signed()
 }
 

@@ -71,14 +71,15 @@ impl ConsumerGroups {
     }
 
     /// Applies the stage with this number; with 0, the one that the transaction has now. `job`: partition and offset of a unique
-    /// job. Returns false if the consumer group is deleted. After an error, it must be called again.
+    /// job. Returns the number of the stage, which is 0 if there was none, or `None` if the consumer group is deleted. After an
+    /// error, it must be called again.
     pub(crate) async fn publish(
         &self,
         id: TransactionId,
         group: &str,
         mut number: u64,
         job: Option<(i32, i64)>,
-    ) -> Result<bool, Error> {
+    ) -> Result<Option<u64>, Error> {
         let transaction = Some(id);
         // A late publish without a number could meet a late copy of its stage, and undo the offsets of later transactions.
         if number == 0 {
@@ -87,7 +88,7 @@ impl ConsumerGroups {
                 .await?;
             // A producer may name a consumer group, and then send it no offsets.
             let Some(found) = found.filter(|it| it.number != 0) else {
-                return Ok(true);
+                return Ok(Some(0));
             };
             number = found.number;
         }
@@ -96,7 +97,21 @@ impl ConsumerGroups {
             publish: Some(number),
             job: job.map(|(partition, offset)| JobPlace { partition, offset }),
         };
-        Ok(self.call_if_exists(group, &resolve).await?.is_some())
+        Ok(self.call_if_exists(group, &resolve).await?.map(|_| number))
+    }
+
+    /// Whether the stage with this number had ended in the rows that the last forced recovery has kept.
+    pub(crate) async fn has_ended_stage(
+        &self,
+        id: TransactionId,
+        group: &str,
+        number: u64,
+    ) -> Result<bool, Error> {
+        let transaction = Some(id);
+        let found = self
+            .call_if_exists(group, &GroupFindStaged { transaction })
+            .await?;
+        Ok(found.is_some_and(|it| number <= it.last_recovered_number && it.number != number))
     }
 
     /// Drops the stage of an aborted transaction, if there is one.

@@ -36,6 +36,7 @@ impl Transactions {
                 all.torn_transactions.extend(listed.torn_transactions);
                 all.unavailable_partitions
                     .extend(listed.unavailable_partitions);
+                all.unchecked_count += listed.unchecked_count;
                 all.total_count += listed.total_count;
                 all.quiet_ms = all.quiet_ms.into_iter().chain(listed.quiet_ms).min();
             } else {

@@ -154,6 +154,18 @@ impl ConsumerGroup {
             .unwrap_or(0)
     }
 
+    /// Tells a machine that was just restored how many forced recoveries its rows have had. That is stored with the next number.
+    pub fn note_recoveries(&mut self, count: u32) {
+        if self.transactions.recovered.0 != count {
+            self.transactions.recovered = (count, self.lease_id);
+        }
+    }
+
+    /// The last forced recovery has kept the stages up to this number.
+    pub fn last_recovered_stage(&self) -> u64 {
+        self.transactions.recovered.1
+    }
+
     /// Whether a transaction has a stage.
     pub fn has_stages(&self) -> bool {
         self.transactions.iter().next().is_some()

@@ -33,6 +33,8 @@ pub(in crate::consumer_group) struct Stages {
     partitions: BTreeSet<(PartitionId, TransactionId)>,
     /// The stages up to this number are older than the last assignment to one of Kafka's members, or than this coordinator.
     pub(in crate::consumer_group) last_inherited: u64,
+    /// The number of forced recoveries, and that of the last stage that the last of them has kept.
+    pub(in crate::consumer_group) recovered: (u32, u64),
     /// When the streams of these members hear of their transactions.
     pub(super) news: Option<(i64, BTreeSet<String>)>,
 }

@@ -1,4 +1,5 @@
 mod model;
+mod shares;
 
 use kelda_proto::internal::v1::TransactionId;
 

@@ -60,7 +60,11 @@ impl ConsumerGroupCall for GroupFindStaged {
                 Some(id) => (group.stage_number(id), Vec::new()),
                 None => (group.inherited_stage(), group.pinned_partitions()),
             };
-            Ok(GroupFoundStaged { number, topics })
+            Ok(GroupFoundStaged {
+                number,
+                topics,
+                last_recovered_number: group.last_recovered_stage(),
+            })
         });
         finding.await
     }

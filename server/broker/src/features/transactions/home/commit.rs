@@ -6,9 +6,12 @@ use std::{
 };
 
 use futures::future::join_all;
-use kelda_machine::transaction::{RowChange, Step, decision_key, format_id, outcome_key};
+use kelda_machine::{
+    protocol::FOURTH,
+    transaction::{RowChange, Step, decision_key, format_id, outcome_key},
+};
 use kelda_proto::{
-    internal::v1::{StoredDecision, StoredOutcome, TransactionId, TransactionStages},
+    internal::v1::{StoredDecision, StoredOutcome, StoredShare, TransactionId, TransactionStages},
     v1::{TransactAppendResult, TransactResponse},
 };
 use kelda_types::lock::Locked as _;
@@ -23,7 +26,7 @@ use super::{
     keys::Claim,
     open::Entry,
     results::{self, Starts},
-    torn::Lost,
+    torn::{Lost, group_recovery, recovery},
 };
 use crate::{Error, TransactionError, timing::POLL_INTERVAL, transactions::participant::Published};
 
@@ -125,16 +128,18 @@ impl Commit {
                 }
                 Step::PublishPartitions => starts = self.publish_partitions(&tenure, None).await,
                 Step::PublishGroups => {
-                    self.publish_groups(&tenure, &starts).await;
+                    let mut shares = self.publish_groups(&tenure, &starts).await;
                     // A forced recovery may have undone one publish while another waited.
                     while tenure.recoveries_of(&self.stages) > recoveries {
                         recoveries = tenure.recoveries_of(&self.stages);
                         let again = self.publish_partitions(&tenure, Some(&starts)).await;
                         starts.extend(again);
                     }
-                    let host = &tenure.host;
-                    host.ended
-                        .note(&host.lookup.catalog(), id, &self.stages, &starts);
+                    // A transaction with one share is kept or lost whole.
+                    if self.stages.partitions.len() + self.stages.groups.len() > 1 {
+                        shares.extend(self.published_records(&tenure, &starts));
+                        tenure.remember(shares);
+                    }
                     self.open.pass = None;
                     *tenure.last_commit.locked() = Instant::now();
                 }
@@ -144,7 +149,14 @@ impl Commit {
         }
     }
 
-    async fn decide(&self, tenure: &Tenure, with: &[RowChange]) -> Result<(), Error> {
+    async fn decide(&mut self, tenure: &Tenure, with: &[RowChange]) -> Result<(), Error> {
+        for receipt in &mut self.stages.groups {
+            let catalog = tenure.host.lookup.catalog();
+            let now = group_recovery(&catalog, &receipt.group);
+            receipt.recovery_count = now
+                .filter(|_| catalog.protocol() >= FOURTH)
+                .map(|it| it.count);
+        }
         let (id, metrics) = (self.open.id(), &tenure.host.metrics);
         let mut decision = StoredDecision {
             transaction: Some(id),
@@ -201,22 +213,47 @@ impl Commit {
         join_all(publishing).await.into_iter().flatten().collect()
     }
 
-    async fn publish_groups(&self, tenure: &Tenure, starts: &Starts) {
+    fn published_records(&self, tenure: &Tenure, starts: &Starts) -> Vec<StoredShare> {
+        let catalog = tenure.host.lookup.catalog();
+        let receipts = self.stages.partitions.iter();
+        let with_records = receipts.filter(|it| it.stage == 0 || it.recovery_count.is_some());
+        let shares = with_records.filter_map(|receipt| {
+            let place = receipt.place.as_ref()?;
+            Some(StoredShare {
+                transaction: Some(self.open.id()),
+                offset: starts.get(&(place.topic_id, place.partition))?.0,
+                recovery_count: recovery(&catalog, place)?.count,
+                place: Some(place.clone()),
+                stage: receipt.stage,
+                ..StoredShare::default()
+            })
+        });
+        shares.collect()
+    }
+
+    async fn publish_groups(&self, tenure: &Tenure, starts: &Starts) -> Vec<StoredShare> {
         let (id, groups) = (self.open.id(), &tenure.host.consumer_groups);
         // Only the claim of a unique job uses it, whose transaction has one record.
         let job = starts
             .first_key_value()
             .map(|((_, partition), (offset, _))| (*partition, *offset));
         let publishing = self.stages.groups.iter().map(|receipt| async move {
-            let exists = until_done(id, || {
+            let stage = until_done(id, || {
                 groups.publish(id, &receipt.group, receipt.stage, job)
             })
             .await;
-            if !exists {
+            if stage.is_none() {
                 tenure.note_torn(id, Lost::ConsumerGroup(&receipt.group));
             }
+            Some(StoredShare {
+                transaction: Some(id),
+                stage: stage.filter(|it| *it != 0)?,
+                recovery_count: receipt.recovery_count?,
+                group: receipt.group.clone(),
+                ..StoredShare::default()
+            })
         });
-        join_all(publishing).await;
+        join_all(publishing).await.into_iter().flatten().collect()
     }
 
     /// Answers the caller, and deletes the decision. The outcome of a key takes its place in the same write.

@@ -1,190 +1,203 @@
-//! Remembers where the newest transactions of this node have their records, since no row outlasts a commit. After a forced recovery,
-//! that tells which of them are torn.
+//! Stores where the newest transactions have their shares. After a forced recovery, a task checks which of these are lost.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Mutex,
-    time::Duration,
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use futures::{FutureExt as _, StreamExt as _, stream};
+use kelda_machine::{
+    catalog::Catalog,
+    consumer_group::PartitionId,
+    protocol::FOURTH,
+    recovery::GAP_RECORDS,
+    transaction::{RowChange, share_key},
 };
-
-use futures::{FutureExt as _, StreamExt as _, future::join_all, stream};
-use kelda_machine::{catalog::Catalog, consumer_group::PartitionId};
 use kelda_proto::{
     internal::v1::{
-        SharePlace, TransactionId, TransactionStages,
+        PartitionRecovery, SharePlace, StoredShare, TransactionId,
         read_request::{Fetch, Question},
     },
     v1::ErrorReason,
 };
 use kelda_types::lock::Locked as _;
-use tokio::time::{Instant, timeout};
+use prost::Message as _;
+use tokio::time::{sleep, timeout};
 
 use super::{
     Tenure,
-    results::Starts,
-    torn::{Lost, recovery},
+    torn::{Lost, group_recovery, recovery},
 };
-use crate::{Error, transactions::participant::Published};
+use crate::{Error, timing::POLL_INTERVAL, transactions::participant::Published};
 
-/// The partitions share this number equally, so that busy ones do not push out those of a partition that waits for its recovery.
-const SHARES_MAX: usize = 4096;
-/// How long a list waits for recovered partitions to tell what they have lost.
-const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
-/// After so long, a recovered partition that does not answer no longer makes lists incomplete.
-const PENDING_MAX: Duration = Duration::from_secs(30);
-const PROBES_AT_ONCE: usize = 64;
-
-/// A partition, and the number of its forced recoveries at a publish.
-type Key = (PartitionId, u32);
-
-/// See the module.
-#[derive(Default)]
-pub(super) struct Ended {
-    partitions: Mutex<BTreeMap<Key, Shares>>,
-    /// All homes of the node are asked at once, and one of them checks.
-    turn: tokio::sync::Mutex<()>,
-}
-
-#[derive(Clone)]
-struct Shares {
-    place: SharePlace,
-    newest_first: VecDeque<Share>,
-    /// When a list first found the partition recovered.
-    pending_since: Option<Instant>,
-}
-
-#[derive(Clone, Copy)]
-struct Share {
-    id: TransactionId,
-    /// 0 for a transaction of Kafka.
-    stage: u64,
-    offset: i64,
-}
-
-impl Ended {
-    pub(super) fn note(
-        &self,
-        catalog: &Catalog,
-        id: TransactionId,
-        stages: &TransactionStages,
-        starts: &Starts,
-    ) {
-        if stages.partitions.len() + stages.groups.len() < 2 {
-            return;
-        }
-        for receipt in &stages.partitions {
-            let stage = receipt.stage;
-            let has_records = stage == 0 || receipt.recovery_count.is_some();
-            if let Some(place) = receipt.place.as_ref().filter(|_| has_records)
-                && let Some(&(offset, _)) = starts.get(&(place.topic_id, place.partition))
-                && let Some(now) = recovery(catalog, place)
-            {
-                self.insert(catalog, (place, now.count), Share { id, stage, offset });
-            }
-        }
-    }
-
-    fn insert(&self, catalog: &Catalog, (place, count): (&SharePlace, u32), share: Share) {
-        let key = (PartitionId::new(place.topic_id, place.partition), count);
-        let mut all = self.partitions.locked();
-        if !all.contains_key(&key) && all.len().is_power_of_two() {
-            all.retain(|_, it| recovery(catalog, &it.place).is_some());
-        }
-        let count_max = SHARES_MAX / all.len().max(1);
-        let shares = all.entry(key).or_insert_with(|| Shares {
-            place: place.clone(),
-            newest_first: VecDeque::new(),
-            pending_since: None,
-        });
-        shares.newest_first.truncate(count_max);
-        shares.newest_first.push_front(share);
-    }
-
-    /// The shares that a recovery may have taken, each with the present number of recoveries.
-    fn pending(&self, catalog: &Catalog) -> Vec<(Key, Shares, u32)> {
-        let mut all = self.partitions.locked();
-        all.retain(|_, it| !it.newest_first.is_empty());
-        let pending = all.iter_mut().filter_map(|(key, it)| {
-            let now = recovery(catalog, &it.place).filter(|now| now.count > key.1)?;
-            it.pending_since.get_or_insert_with(Instant::now);
-            Some((*key, it.clone(), now.count))
-        });
-        pending.collect()
-    }
-
-    fn remove(&self, key: Key, id: TransactionId) {
-        if let Some(shares) = self.partitions.locked().get_mut(&key) {
-            shares.newest_first.retain(|it| it.id != id);
-        }
-    }
-}
+/// Longest pause before participants are asked again that did not answer.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Calls are answered even if the catalog has no leader.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The row of a lost share stays so long. If the leader changes meanwhile, the next one names its transaction too.
+const LOST_ROW_LIFETIME: Duration = Duration::from_secs(60);
+const PARTICIPANTS_AT_ONCE: usize = 16;
+const PROBES_AT_ONCE: usize = 16;
 
 impl Tenure {
-    /// Notes the ended transactions of this node that a recovery has torn. Returns whether it has judged all. The next call goes on
-    /// with the others.
-    pub(super) async fn check_ended(&self) -> bool {
-        let pending = || self.host.ended.pending(&self.host.lookup.catalog());
-        let checking = async {
-            let _turn = self.host.ended.turn.lock().await;
-            join_all(pending().into_iter().map(|it| self.check(it).boxed())).await;
-        };
-        let _ = timeout(CHECK_TIMEOUT, checking.boxed()).await;
-        let is_new = |it: Instant| it.elapsed() < PENDING_MAX;
-        !pending()
-            .iter()
-            .any(|(_, it, _)| it.pending_since.is_some_and(is_new))
+    /// The rows join the write that deletes the decision, or an earlier one.
+    pub(super) fn remember(&self, shares: Vec<StoredShare>) {
+        let catalog = self.host.lookup.catalog();
+        if catalog.protocol() < FOURTH || shares.is_empty() {
+            return;
+        }
+        let needs_check = shares.iter().any(|it| is_unchecked(&catalog, it));
+        let mut known = self.shares.locked();
+        let put = |it: &StoredShare| RowChange::put(share_key(it), it.encode_to_vec());
+        self.write_later(shares.iter().map(put).collect());
+        let evicted = shares.into_iter().flat_map(|it| known.insert(it));
+        self.write_later(evicted.map(RowChange::delete).collect());
+        if needs_check {
+            self.check_due.notify_one();
+        }
     }
 
-    /// Names the shares that are lost, and keeps the others for a further recovery.
-    async fn check(&self, (key, shares, count): (Key, Shares, u32)) {
-        let (place, host) = (&shares.place, &self.host);
-        let newest = shares.newest_first.iter().map(|it| it.offset).max();
-        let Ok(lost_from) = self.lost_from(key, place, newest.unwrap_or(0)).await else {
+    /// The transactions with a share that a recovery may have taken. Without the newest catalog, that may be any.
+    pub(super) async fn unchecked_transactions(&self) -> BTreeSet<TransactionId> {
+        if self.shares.locked().is_empty() {
+            return BTreeSet::new();
+        }
+        let shares = match timeout(CATCH_UP_TIMEOUT, self.host.lookup.catch_up()).await {
+            Ok(()) => self.unchecked(),
+            Err(_) => self.shares.locked().select(|_| true),
+        };
+        let shares = shares.into_iter().flatten();
+        shares.filter_map(|it| it.transaction).collect()
+    }
+
+    fn unchecked(&self) -> Vec<Vec<StoredShare>> {
+        let catalog = self.host.lookup.catalog();
+        self.shares.locked().select(|it| is_unchecked(&catalog, it))
+    }
+
+    /// The task that checks. Without a recovery, it sets no timer.
+    pub(super) async fn check_shares(self: Arc<Self>) {
+        let (mut directory, mut pause) = (self.host.lookup.watch(), POLL_INTERVAL);
+        loop {
+            directory.mark_unchanged();
+            let unchecked = self.unchecked();
+            if unchecked.is_empty() {
+                // Both only wait.
+                tokio::select! {
+                    () = self.check_due.notified() => {}
+                    Ok(()) = directory.changed() => {}
+                }
+                pause = POLL_INTERVAL;
+                continue;
+            }
+            // Only the newest catalog tells that a topic is deleted.
+            if self.host.lookup.catch_up_soon().await.is_ok() {
+                stream::iter(unchecked)
+                    .for_each_concurrent(PARTICIPANTS_AT_ONCE, |it| self.check(it).boxed())
+                    .await;
+            }
+            sleep(pause).await;
+            pause = PAUSE_MAX.min(2 * pause);
+        }
+    }
+
+    /// Names the lost shares of one participant, and keeps the others for a further recovery.
+    async fn check(self: &Arc<Self>, mut shares: Vec<StoredShare>) {
+        let Some(newest) = &shares.last().cloned() else {
             return;
         };
-        let checking = |share: Share| async move {
-            let found = match share.offset < lost_from {
-                true => Ok(Some(share.offset)),
-                false => self.find_again(place, share).await,
+        let Some(now) = recovery_of(&self.host.lookup.catalog(), newest) else {
+            return shares.iter().for_each(|it| self.forget(it));
+        };
+        // A home that heard of the recovery late has shares behind the gap too. Those before it wait for the next round.
+        shares.retain(|it| newest.offset - it.offset < i64::from(GAP_RECORDS / 2));
+        let lost_from = match &newest.place {
+            _ if now.count <= newest.recovery_count => return,
+            Some(place) => self.lost_from(place, newest, now).await,
+            None => Ok(0),
+        };
+        let Ok(lost_from) = lost_from else { return };
+        let checking = |share: StoredShare| async move {
+            let found = match &share.place {
+                Some(_) if share.offset < lost_from => Ok(Some(share.offset)),
+                Some(place) => self.find_again(place, &share).await,
+                None if now.emptied_count > share.recovery_count => Ok(None),
+                None => self.find_in_group(&share).await,
             };
             match found {
                 Ok(Some(offset)) => {
-                    let kept = Share { offset, ..share };
-                    host.ended
-                        .insert(&host.lookup.catalog(), (place, count), kept);
+                    self.remember(vec![StoredShare {
+                        offset,
+                        recovery_count: now.count,
+                        ..share.clone()
+                    }]);
+                    self.forget(&share);
                 }
-                Ok(None) => self.note_torn(share.id, Lost::Topic(&place.topic)),
-                Err(_) => return,
+                Ok(None) => self.lose(&share),
+                Err(_) => {}
             }
-            host.ended.remove(key, share.id);
         };
-        let oldest_first = Vec::from_iter(shares.newest_first.iter().rev().copied());
-        stream::iter(oldest_first)
+        stream::iter(shares)
             .for_each_concurrent(PROBES_AT_ONCE, checking)
             .await;
     }
 
+    fn forget(&self, share: &StoredShare) {
+        self.delete_later(self.shares.locked().remove(share));
+    }
+
+    fn lose(self: &Arc<Self>, share: &StoredShare) {
+        let lost = match &share.place {
+            Some(place) => Lost::Topic(&place.topic),
+            None => Lost::ConsumerGroup(&share.group),
+        };
+        self.note_torn(share.transaction.unwrap_or_default(), lost);
+        let (tenure, row) = (Arc::clone(self), self.shares.locked().remove(share));
+        self.spawn(sleep(LOST_ROW_LIFETIME).map(move |()| tenure.delete_later(row)));
+    }
+
+    /// `None` unless the consumer group has applied the share.
+    async fn find_in_group(&self, share: &StoredShare) -> Result<Option<i64>, Error> {
+        let (id, groups) = (
+            share.transaction.unwrap_or_default(),
+            &self.host.consumer_groups,
+        );
+        let is_kept = groups.has_ended_stage(id, &share.group, share.stage);
+        Ok(is_kept.boxed().await?.then_some(share.offset))
+    }
+
     /// The new offset of a share whose old one is lost. The survivor may have moved it behind the gap, or still have its stage.
-    async fn find_again(&self, place: &SharePlace, share: Share) -> Result<Option<i64>, Error> {
+    async fn find_again(
+        &self,
+        place: &SharePlace,
+        share: &StoredShare,
+    ) -> Result<Option<i64>, Error> {
         // Without a number, nothing proves that a stage has all its batches.
         if share.stage == 0 {
             return Ok(None);
         }
         let _pass = self.host.gate.enter().await;
-        let publishing = self.host.participants.publish(share.id, place, share.stage);
+        let id = share.transaction.unwrap_or_default();
+        let publishing = self.host.participants.publish(id, place, share.stage);
         Ok(match publishing.boxed().await? {
             Published::At { base_offset, .. } => Some(base_offset),
             Published::Unknown | Published::TopicDeleted => None,
         })
     }
 
-    /// Where the loss begins that includes `offset`; [`i64::MAX`] if the recovery has kept that record.
-    async fn lost_from(&self, key: Key, place: &SharePlace, offset: i64) -> Result<i64, Error> {
+    /// Where the loss begins that includes this share; [`i64::MAX`] if the recovery has kept it.
+    async fn lost_from(
+        &self,
+        place: &SharePlace,
+        share: &StoredShare,
+        now: PartitionRecovery,
+    ) -> Result<i64, Error> {
+        let (offset, id) = (
+            share.offset,
+            PartitionId::new(place.topic_id, place.partition),
+        );
         let fetch = Question::Fetch(Fetch {
             offset,
             bytes_max: 1,
         });
-        let error = match self.host.reader.ask_log(&place.topic, key.0, fetch).await {
+        let error = match self.host.reader.ask_log(&place.topic, id, fetch).await {
             Ok(read) if offset < read.end_offset => return Ok(i64::MAX),
             // The leader has not applied the gap yet.
             Ok(_) => return Err(Error::NotReady),
@@ -195,11 +208,22 @@ impl Tenure {
         }
         let log_start = error.reply().get::<i64>("log_start_offset");
         if log_start.is_some_and(|it| offset < it) {
-            let recovery = recovery(&self.host.lookup.catalog(), place);
-            let is_emptied = recovery.is_some_and(|it| it.emptied_count > key.1);
+            let is_emptied = now.emptied_count > share.recovery_count;
             return Ok(if is_emptied { 0 } else { i64::MAX });
         }
         let is_uploaded = error.is_loading() || error.reason() == ErrorReason::TierUnavailable;
         is_uploaded.then_some(i64::MAX).ok_or(error)
     }
+}
+
+/// `None` if the topic is deleted, or if this node does not know it yet.
+fn recovery_of(catalog: &Catalog, share: &StoredShare) -> Option<PartitionRecovery> {
+    match &share.place {
+        Some(place) => recovery(catalog, place),
+        None => group_recovery(catalog, &share.group),
+    }
+}
+
+fn is_unchecked(catalog: &Catalog, share: &StoredShare) -> bool {
+    recovery_of(catalog, share).is_none_or(|it| it.count > share.recovery_count)
 }

@@ -68,7 +68,6 @@ pub(crate) struct Host {
     consumer_groups: Arc<ConsumerGroups>,
     reader: Reader,
     residents: Vec<Arc<dyn Resident>>,
-    ended: ended::Ended,
     /// A permit for each byte of the plans that are being staged. They may outlive their calls, and so the budgets of those.
     room: Arc<Semaphore>,
     room_bytes: usize,
@@ -121,7 +120,6 @@ impl Host {
             consumer_groups,
             reader,
             residents,
-            ended: ended::Ended::default(),
         }
     }
 

@@ -124,7 +124,7 @@ impl Tenure {
         self.is_held().then_some(()).ok_or(ASK_AGAIN)
     }
 
-    pub(super) fn list(&self, age_ms_min: i64) -> ListTransactionsResponse {
+    pub(super) fn list(&self, age_ms_min: i64, unchecked_count: i64) -> ListTransactionsResponse {
         let (now_ms, running) = (self.now_ms(), self.running.locked());
         let mut old: Vec<_> = running
             .iter()
@@ -155,6 +155,7 @@ impl Tenure {
             transactions: listed.collect(),
             total_count: old.len() as i64,
             unavailable_partitions: Vec::new(),
+            unchecked_count,
             torn_transactions: self.list_torn(),
         }
     }

@@ -94,7 +94,14 @@ impl Tenure {
 
     /// Deletes a row with a later write. If the tenure ends first, the next one finds the row.
     pub(super) fn delete_later(&self, key: Bytes) {
-        self.queue.push(vec![RowChange::delete(key)], None);
+        self.write_later(vec![RowChange::delete(key)]);
+    }
+
+    /// As [`Tenure::delete_later`]. Changes that do not fit are dropped.
+    pub(super) fn write_later(&self, changes: Vec<RowChange>) {
+        if !changes.is_empty() {
+            self.queue.push(changes, None);
+        }
     }
 
     /// The task that writes. The tenure ends with it.

@@ -313,7 +313,7 @@ fn unnumbered(plan: &TransactionPlan, catalog: &Catalog) -> TransactionStages {
     });
     let groups = plan.groups.iter().map(|it| GroupReceipt {
         group: it.group.clone(),
-        stage: 0,
+        ..GroupReceipt::default()
     });
     TransactionStages {
         partitions: partitions.collect(),

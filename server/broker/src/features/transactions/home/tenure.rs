@@ -7,11 +7,11 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use kelda_machine::transaction::{DECISIONS, Home, OUTCOMES, Verdict};
+use kelda_machine::transaction::{DECISIONS, Home, OUTCOMES, SHARES, Shares, Verdict};
 use kelda_proto::internal::v1::{TransactionIds, home_request::Call, home_response::Answer};
 use kelda_types::{PartitionNumber, lock::Locked as _};
 use prost::Message;
-use tokio::time::Instant;
+use tokio::{sync::Notify, time::Instant};
 
 use super::{Host, Replica, keys::KeyStore, open::Entry, rows::Queue, torn::Torn};
 use crate::{
@@ -34,6 +34,8 @@ pub(crate) struct Tenure {
     pub(super) last_commit: Mutex<Instant>,
     pub(super) queue: Queue,
     pub(super) keys: KeyStore,
+    pub(super) shares: Mutex<Shares>,
+    pub(super) check_due: Notify,
     pub(super) torn: Mutex<Torn>,
     states: Mutex<Vec<Arc<dyn Any + Send + Sync>>>,
 }
@@ -64,6 +66,8 @@ impl Tenure {
             last_commit: Mutex::new(Instant::now()),
             queue: Queue::default(),
             keys: KeyStore::new(),
+            shares: Mutex::default(),
+            check_due: Notify::new(),
             torn: Mutex::default(),
             states: Mutex::default(),
         });
@@ -76,9 +80,14 @@ impl Tenure {
         for (_, row) in tenure.rows(&[OUTCOMES]) {
             tenure.keys.keep(&decode(&row)?, now_ms);
         }
+        for (_, row) in tenure.rows(&[SHARES]) {
+            let evicted = tenure.shares.locked().insert(decode(&row)?);
+            evicted.into_iter().for_each(|it| tenure.delete_later(it));
+        }
         decisions.into_iter().for_each(|it| tenure.resume(it));
         tenure.spawn(Arc::clone(&tenure).write_rows());
         tenure.spawn(Arc::clone(&tenure).expire_keys());
+        tenure.spawn(Arc::clone(&tenure).check_shares());
         for resident in &tenure.host.residents {
             Arc::clone(resident).start(&tenure);
         }
@@ -128,12 +137,9 @@ impl Tenure {
                 Call::Recall(key) => self.recall(&self.claim(key).await?)?.map(Answer::Outcome),
                 Call::Ask(asked) => Some(Answer::Ended(self.ask(asked).await)),
                 Call::List(request) => {
-                    let is_checked = self.check_ended().await;
-                    let mut listed = self.list(request.age_ms_min);
-                    if !is_checked {
-                        listed.unavailable_partitions.push(self.number.0);
-                    }
-                    Some(Answer::List(listed))
+                    // Before the list, or a transaction that is just being named could be in neither.
+                    let unchecked_count = self.unchecked_transactions().await.len() as i64;
+                    Some(Answer::List(self.list(request.age_ms_min, unchecked_count)))
                 }
                 call => {
                     let serving = self
@@ -148,13 +154,15 @@ impl Tenure {
     }
 
     async fn ask(&self, mut asked: TransactionIds) -> TransactionIds {
+        // A recovery may have undone the publish of such a stage, and the check must find it.
+        let unchecked = self.unchecked_transactions().await;
         let has_lease = self.confirm().await.is_ok();
         let running = self.running.locked();
         // A tenure that ends lets go of open transactions, which the next one may adopt.
         let has_lease = has_lease && !self.ended.is_cancelled();
-        asked
-            .ids
-            .retain(|id| running.verdict(*id, has_lease) == Verdict::Drop);
+        asked.ids.retain(|id| {
+            running.verdict(*id, has_lease) == Verdict::Drop && !unchecked.contains(id)
+        });
         asked
     }
 }

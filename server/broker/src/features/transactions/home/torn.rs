@@ -4,6 +4,7 @@ use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed};
 
 use kelda_machine::{catalog::Catalog, transaction::format_id};
 use kelda_proto::{
+    GROUPS_TOPIC,
     internal::v1::{
         PartitionReceipt, PartitionRecovery, SharePlace, TransactionId, TransactionStages,
     },
@@ -13,6 +14,7 @@ use kelda_types::{PartitionNumber, lock::Locked as _};
 use tokio::time::Instant;
 
 use super::{LISTED_MAX, Tenure, open::NAMES_MAX};
+use crate::consumer_groups;
 
 /// Newest first, each with the time of its first loss.
 pub(super) type Torn = VecDeque<(Instant, TornTransaction)>;
@@ -85,6 +87,11 @@ pub(super) fn recovery(catalog: &Catalog, place: &SharePlace) -> Option<Partitio
         .topic(&place.topic)
         .filter(|it| it.id.0 == place.topic_id)?;
     Some(topic.partition(PartitionNumber(place.partition))?.recovery)
+}
+
+pub(super) fn group_recovery(catalog: &Catalog, group: &str) -> Option<PartitionRecovery> {
+    let number = PartitionNumber(consumer_groups::partition_of(group));
+    Some(catalog.topic(GROUPS_TOPIC)?.partition(number)?.recovery)
 }
 
 pub(super) fn recovery_count(catalog: &Catalog, place: &SharePlace) -> u32 {

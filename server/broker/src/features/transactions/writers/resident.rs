@@ -280,7 +280,7 @@ fn stages(scope: &WriterScope) -> TransactionStages {
     });
     let groups = scope.groups.iter().map(|it| GroupReceipt {
         group: it.clone(),
-        stage: 0,
+        ..GroupReceipt::default()
     });
     TransactionStages {
         partitions: partitions.collect(),
