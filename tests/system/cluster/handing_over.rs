@@ -112,3 +112,27 @@ async fn a_stream_without_a_session_goes_on_in_order_while_leadership_is_handed_
     let values = BTreeSet::from_iter(values);
     assert!(acknowledged.is_subset(&values), "some are lost");
 }
+
+#[tokio::test]
+async fn a_node_without_a_replica_transfers_the_lead_after_the_leader_that_it_knew_is_moved_away() {
+    let cluster = Cluster::start_with(&[["--rebalance-interval=1h"]; 5]).await;
+    cluster.create_topic(TOPIC, 1, 3).await;
+    let (ids, asked) = (cluster.ids().await, 4);
+    let lead = async |from: usize, to: usize| {
+        let moved = async || transfer(&cluster, from, TOPIC, ids[to]).await.ok();
+        eventually("the lead is transferred", moved).await;
+    };
+    cluster.move_partition(TOPIC, 0, &[0, 1, 2]).await;
+    lead(0, 1).await;
+    settled(&cluster, asked, 3).await;
+    // The first replica tells it who leads.
+    lead(asked, 1).await;
+    let deletions = || cluster[1].log().matches("is deleted here").count();
+    let before = deletions();
+    cluster.move_partition(TOPIC, 0, &[0, 2, 3]).await;
+    eventually("the old leader has no replica", async || {
+        (deletions() > before).then_some(())
+    })
+    .await;
+    lead(asked, 3).await;
+}

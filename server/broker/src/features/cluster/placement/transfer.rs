@@ -134,10 +134,11 @@ impl Placement {
         &self,
         request: &HandOverRequest,
     ) -> Result<HandOverResponse, Error> {
-        let directory = self.lookup.directory();
-        let partition = directory
-            .topic_of(&request.topic, request.topic_id.map(TopicId))?
-            .partition(PartitionNumber(request.partition))?;
+        let address = (request.topic.as_str(), PartitionNumber(request.partition));
+        let partition = self
+            .router
+            .led_here(address, request.topic_id.map(TopicId))
+            .await?;
         partition
             .hand_over_to(NodeId(request.to), TRANSFER_TIMEOUT)
             .await?;
