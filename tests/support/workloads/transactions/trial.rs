@@ -7,17 +7,17 @@ use std::{
 
 use futures::future::join_all;
 use kelda_proto::v1::{
-    self, GroupMode, cluster_service_client::ClusterServiceClient,
+    self, ErrorReason, GroupMode, cluster_service_client::ClusterServiceClient,
     group_service_client::GroupServiceClient, topic_service_client::TopicServiceClient,
 };
-use tonic::transport::Channel;
+use tonic::{Status, transport::Channel};
 
 use super::{
     checker::Pipe,
     clients::{Clients, attempt, below, open_transactions, pause, record_count},
 };
 use crate::{
-    cluster::{Cluster, operator},
+    cluster::{Cluster, operator, reason},
     pages,
     wait::eventually,
 };
@@ -72,7 +72,9 @@ pub(super) async fn lead(node: &Channel, (topic, partition): (&str, i32), node_i
         if moved.is_err() && started.elapsed() > SETTLED_WITHIN {
             told.call_once(|| eprintln!("{request:?} keeps failing: {moved:?}"));
         }
-        moved.ok()
+        // The balancer may have moved the replica away since it was listed.
+        let is_gone = |it: &Status| reason(it) == Some(ErrorReason::NotAReplica);
+        moved.as_ref().err().is_none_or(is_gone).then_some(())
     })
     .await;
 }
