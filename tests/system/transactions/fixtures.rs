@@ -1,6 +1,7 @@
 //! Calls that the tests of transactions share.
 
 use kelda_proto::v1::{self, transaction_service_client::TransactionServiceClient};
+use support::cluster::Cluster;
 use tonic::{Status, transport::Channel};
 
 pub(crate) async fn transact(
@@ -27,4 +28,18 @@ pub(crate) fn appending(
         appends: appends.into_iter().collect(),
         ..Default::default()
     }
+}
+
+/// The exit code and the standard error of a command.
+pub(super) async fn run(cluster: &Cluster, at: usize, line: &str) -> (Option<i32>, String) {
+    let mut command = cluster[at].options.command();
+    command.args(line.split(' '));
+    command.args([
+        "--timeout=1m",
+        &format!("--server={}", cluster[at].address()),
+    ]);
+    let output = tokio::task::spawn_blocking(move || command.output());
+    let output = output.await.unwrap().unwrap();
+    let said = String::from_utf8(output.stderr).unwrap();
+    (output.status.code(), said)
 }

@@ -4,6 +4,7 @@ use kelda_proto::v1::{self, transaction_service_client::TransactionServiceClient
 use support::kafka::{addresses, cluster};
 
 use super::*;
+use crate::transactions::fixtures::run;
 
 #[tokio::test]
 async fn records_appear_at_the_commit_and_aborted_ones_take_no_offsets() {
@@ -171,4 +172,23 @@ async fn an_open_transaction_spans_all_nodes_and_outlasts_their_crash() {
     eventually("it commits", commit).await;
     assert_eq!(reconnect().await.values(0).await, ["a", "b", "c", "d"]);
     assert_eq!(reconnect().await.offset(true).await, Ok(7));
+}
+
+#[tokio::test]
+async fn a_forced_recovery_names_an_open_transaction_and_the_command_that_undoes_it() {
+    let mut cluster = cluster(3, &["--rebalance-interval=1h"]).await;
+    cluster.create_topic(TOPIC, 2, 1).await;
+    let lost = cluster.leader(TOPIC, 0, None).await;
+    let at = (lost + 1) % 3;
+    let mut writer = Writer::start(Kafka::connect(addresses(&cluster)[at]).await).await;
+    writer.write(0, "lost").await;
+    writer.write(1, "other").await;
+    cluster[lost].kill();
+    let (code, said) = run(&cluster, at, "cluster recover-partitions --yes").await;
+    assert_eq!(code, Some(6), "{said}");
+    let (_, advice) = said.split_once("while it is open, kelda ").unwrap();
+    let (abort, _) = advice.split_once(" undoes").unwrap();
+    assert_eq!(run(&cluster, at, abort).await.0, Some(0));
+    assert_ne!(writer.end(COMMIT).await, Code::NONE);
+    assert_eq!(writer.values(1).await, NOTHING);
 }

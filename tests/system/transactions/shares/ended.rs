@@ -7,7 +7,8 @@ use kelda_proto::{
 };
 use support::cluster::channel;
 
-use super::{homes::run, *};
+use super::*;
+use crate::transactions::fixtures::run;
 
 const GROUP: &str = "readers";
 const IN_TOPIC: &str = " in topic right";

@@ -7,6 +7,7 @@ use kelda_proto::v1::transaction_service_client::TransactionServiceClient;
 use support::record;
 
 use super::*;
+use crate::transactions::fixtures::run;
 
 /// Flips a bit wherever the volumes of a stopped node have this text.
 fn damage(directory: &Path, text: &str) {
@@ -135,20 +136,6 @@ async fn lose_part_of_commit(locked: &str) -> (Cluster, usize, Share, String) {
     let id = waiting.transaction_id;
     let named = format!("transaction {id} lost its part in topic right\n");
     (cluster, at, lock, named)
-}
-
-/// The exit code and the standard error of a command.
-pub(super) async fn run(cluster: &Cluster, at: usize, line: &str) -> (Option<i32>, String) {
-    let mut command = cluster[at].options.command();
-    command.args(line.split(' '));
-    command.args([
-        "--timeout=1m",
-        &format!("--server={}", cluster[at].address()),
-    ]);
-    let output = tokio::task::spawn_blocking(move || command.output());
-    let output = output.await.unwrap().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    (output.status.code(), said)
 }
 
 #[tokio::test]
