@@ -822,8 +822,11 @@ type ListTransactionsResponse struct {
 	// Committed transactions that have lately ended without one of their parts, newest first, at most 1,000. A partition of
 	// __transactions~state forgets them when its leader changes.
 	TornTransactions []*TornTransaction `protobuf:"bytes,5,rep,name=torn_transactions,json=tornTransactions,proto3" json:"torn_transactions,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Number of committed transactions that may yet appear in torn_transactions: a partition has had a forced recovery and has not
+	// said what it has lost, or the catalog does not tell whether there was one.
+	UncheckedCount int64 `protobuf:"varint,6,opt,name=unchecked_count,json=uncheckedCount,proto3" json:"unchecked_count,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListTransactionsResponse) Reset() {
@@ -889,6 +892,13 @@ func (x *ListTransactionsResponse) GetTornTransactions() []*TornTransaction {
 		return x.TornTransactions
 	}
 	return nil
+}
+
+func (x *ListTransactionsResponse) GetUncheckedCount() int64 {
+	if x != nil {
+		return x.UncheckedCount
+	}
+	return 0
 }
 
 // A committed transaction of which a deletion or a forced recovery has taken a part. Its other parts stay.
@@ -1237,14 +1247,15 @@ const file_kelda_v1_transaction_service_proto_rawDesc = "" +
 	"partitions\"7\n" +
 	"\x17ListTransactionsRequest\x12\x1c\n" +
 	"\n" +
-	"age_ms_min\x18\x01 \x01(\x03R\bageMsMin\"\xa6\x02\n" +
+	"age_ms_min\x18\x01 \x01(\x03R\bageMsMin\"\xcf\x02\n" +
 	"\x18ListTransactionsResponse\x12=\n" +
 	"\ftransactions\x18\x01 \x03(\v2\x19.kelda.v1.TransactionInfoR\ftransactions\x12\x1f\n" +
 	"\vtotal_count\x18\x02 \x01(\x03R\n" +
 	"totalCount\x125\n" +
 	"\x16unavailable_partitions\x18\x03 \x03(\x05R\x15unavailablePartitions\x12\x1e\n" +
 	"\bquiet_ms\x18\x04 \x01(\x03H\x00R\aquietMs\x88\x01\x01\x12F\n" +
-	"\x11torn_transactions\x18\x05 \x03(\v2\x19.kelda.v1.TornTransactionR\x10tornTransactionsB\v\n" +
+	"\x11torn_transactions\x18\x05 \x03(\v2\x19.kelda.v1.TornTransactionR\x10tornTransactions\x12'\n" +
+	"\x0funchecked_count\x18\x06 \x01(\x03R\x0euncheckedCountB\v\n" +
 	"\t_quiet_ms\"\x7f\n" +
 	"\x0fTornTransaction\x12%\n" +
 	"\x0etransaction_id\x18\x01 \x01(\tR\rtransactionId\x12\x15\n" +

@@ -426,11 +426,16 @@ class ListTransactionsResponse(_message.Message):
     UNAVAILABLE_PARTITIONS_FIELD_NUMBER: _builtins.int
     QUIET_MS_FIELD_NUMBER: _builtins.int
     TORN_TRANSACTIONS_FIELD_NUMBER: _builtins.int
+    UNCHECKED_COUNT_FIELD_NUMBER: _builtins.int
     total_count: _builtins.int
     """Number of all that match."""
     quiet_ms: _builtins.int
     """No transaction of the partitions that answered has been committing for at least so long, so a backup that began in that time
     has torn none. Absent: the cluster has never used transactions.
+    """
+    unchecked_count: _builtins.int
+    """Number of committed transactions that may yet appear in torn_transactions: a partition has had a forced recovery and has not
+    said what it has lost, or the catalog does not tell whether there was one.
     """
     @_builtins.property
     def transactions(self) -> _containers.RepeatedCompositeFieldContainer[Global___TransactionInfo]:
@@ -454,10 +459,11 @@ class ListTransactionsResponse(_message.Message):
         unavailable_partitions: _abc.Iterable[_builtins.int] | None = ...,
         quiet_ms: _builtins.int | None = ...,
         torn_transactions: _abc.Iterable[Global___TornTransaction] | None = ...,
+        unchecked_count: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_quiet_ms", b"_quiet_ms", "quiet_ms", b"quiet_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_quiet_ms", b"_quiet_ms", "quiet_ms", b"quiet_ms", "torn_transactions", b"torn_transactions", "total_count", b"total_count", "transactions", b"transactions", "unavailable_partitions", b"unavailable_partitions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_quiet_ms", b"_quiet_ms", "quiet_ms", b"quiet_ms", "torn_transactions", b"torn_transactions", "total_count", b"total_count", "transactions", b"transactions", "unavailable_partitions", b"unavailable_partitions", "unchecked_count", b"unchecked_count"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__quiet_ms: _TypeAlias = _typing.Literal["quiet_ms"]  # noqa: Y015
     _WhichOneofArgType__quiet_ms: _TypeAlias = _typing.Literal["_quiet_ms", b"_quiet_ms"]  # noqa: Y015
