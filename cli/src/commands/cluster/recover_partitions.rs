@@ -33,6 +33,7 @@ const AT_ONCE: usize = 16;
 /// run it again. It also takes any partition that has had no leader for a minute, and replaces a damaged partition of
 /// __transactions~state, whose nodes keep running. A tiered partition also keeps its uploaded records, with or without a survivor.
 /// If committed transactions have lost records, offsets or acks, the command names the newest of them, and exits with 6.
+/// So it does for open transactions of Kafka, which may have lost some.
 ///
 /// JSON: an array of objects with topic, topic_id, partition, lost_node_ids, survivor_id (null if no replica is left),
 /// kept_end_offset, kept_append_time_ms, recovery_count.

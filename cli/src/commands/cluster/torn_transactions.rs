@@ -20,6 +20,8 @@ use crate::{
 /// How long the transactions that have waited for these partitions may take to end, and the pause between two looks.
 const COMMITS_TIMEOUT: Duration = Duration::from_secs(5);
 const COMMITS_INTERVAL: Duration = Duration::from_millis(100);
+/// A transaction may have further topics than it lists.
+const LISTED_TOPICS_MAX: usize = 16;
 
 /// The transactions that a recovery has torn, or may have. Both are by id.
 #[derive(Default)]
@@ -76,7 +78,9 @@ pub(super) async fn damage_since(
 fn is_in_doubt(transaction: &TransactionInfo, lost: &[LostPartition]) -> bool {
     let takes_part = |it: &LostPartition| match it.topic.as_str() {
         GROUPS_TOPIC => !transaction.groups.is_empty(),
-        _ => transaction.topics.contains(&it.topic),
+        _ => {
+            transaction.topics.contains(&it.topic) || transaction.topics.len() >= LISTED_TOPICS_MAX
+        }
     };
     !transaction.transactional_id.is_empty() && lost.iter().any(takes_part)
 }

@@ -7,7 +7,8 @@ use kelda_proto::internal::v1::StoredShare;
 
 use super::SHARES;
 
-/// The participants share this number equally, so that busy ones do not push out the shares of a quiet one.
+/// The participants share this number equally, so that busy ones do not push out the shares of a quiet one. A quiet
+/// one keeps what it had, so there may be up to ten times as many.
 pub(super) const SHARES_MAX: usize = 512;
 /// Beyond this number, the participant that has had no share for the longest time is forgotten.
 pub(super) const PARTICIPANTS_MAX: usize = 2048;

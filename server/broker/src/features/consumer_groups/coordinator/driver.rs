@@ -9,7 +9,7 @@ use kelda_machine::{
     catalog::Catalog,
     consumer_group::{ConsumerGroup, Now},
     protocol::FOURTH,
-    recovery::TERMS,
+    recovery::recoveries_before,
 };
 use kelda_proto::{internal::v1::TableWrite, v1::GroupCounts};
 use kelda_types::lock::Locked as _;
@@ -95,7 +95,7 @@ async fn run(tenure: &Tenure, running: &Arc<Running>) -> Result<(), Error> {
     let silence = tenure.silent_since.locked().elapsed();
     let mut group = load(tenure, &running.name, running.now()).await?;
     if running.context.catalog.view().protocol() >= FOURTH {
-        group.note_recoveries((tenure.term / TERMS) as u32);
+        group.note_recoveries(recoveries_before(tenure.term));
     }
     // A client that comes back with a new id waits until its old session ends, so sessions count from the takeover.
     group.backdate_classic_sessions(silence.as_millis() as i64);

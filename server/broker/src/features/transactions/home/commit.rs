@@ -7,6 +7,7 @@ use std::{
 
 use futures::future::join_all;
 use kelda_machine::{
+    catalog::Catalog,
     protocol::FOURTH,
     transaction::{RowChange, Step, decision_key, format_id, outcome_key},
 };
@@ -26,7 +27,7 @@ use super::{
     keys::Claim,
     open::Entry,
     results::{self, Starts},
-    torn::{Lost, group_recovery, recovery},
+    torn::{Lost, group_recovery, recovery, recovery_count},
 };
 use crate::{Error, TransactionError, timing::POLL_INTERVAL, transactions::participant::Published};
 
@@ -121,6 +122,7 @@ impl Commit {
             match step {
                 Step::Stage => {}
                 Step::Decide => {
+                    self.note_recoveries(&tenure.host.lookup.catalog());
                     if let Err(error) = self.decide(&tenure, &with).await {
                         let _ = caller.send(Err(error));
                         return;
@@ -149,14 +151,20 @@ impl Commit {
         }
     }
 
-    async fn decide(&mut self, tenure: &Tenure, with: &[RowChange]) -> Result<(), Error> {
-        for receipt in &mut self.stages.groups {
-            let catalog = tenure.host.lookup.catalog();
-            let now = group_recovery(&catalog, &receipt.group);
-            receipt.recovery_count = now
-                .filter(|_| catalog.protocol() >= FOURTH)
-                .map(|it| it.count);
+    /// Only the partitions of Kelda's own transactions have noted this when they were staged.
+    fn note_recoveries(&mut self, catalog: &Catalog) {
+        if catalog.protocol() < FOURTH {
+            return;
         }
+        for receipt in &mut self.stages.groups {
+            receipt.recovery_count = group_recovery(catalog, &receipt.group).map(|it| it.count);
+        }
+        for receipt in self.stages.partitions.iter_mut().filter(|it| it.stage == 0) {
+            receipt.recovery_count = receipt.place.as_ref().map(|it| recovery_count(catalog, it));
+        }
+    }
+
+    async fn decide(&self, tenure: &Tenure, with: &[RowChange]) -> Result<(), Error> {
         let (id, metrics) = (self.open.id(), &tenure.host.metrics);
         let mut decision = StoredDecision {
             transaction: Some(id),
@@ -216,7 +224,7 @@ impl Commit {
     fn published_records(&self, tenure: &Tenure, starts: &Starts) -> Vec<StoredShare> {
         let catalog = tenure.host.lookup.catalog();
         let receipts = self.stages.partitions.iter();
-        let with_records = receipts.filter(|it| it.stage == 0 || it.recovery_count.is_some());
+        let with_records = receipts.filter(|it| it.recovery_count.is_some());
         let shares = with_records.filter_map(|receipt| {
             let place = receipt.place.as_ref()?;
             Some(StoredShare {
@@ -242,7 +250,10 @@ impl Commit {
                 groups.publish(id, &receipt.group, receipt.stage, job)
             })
             .await;
-            if stage.is_none() {
+            let now = group_recovery(&tenure.host.lookup.catalog(), &receipt.group);
+            let counts = receipt.recovery_count.zip(now);
+            let was_recovered = counts.is_some_and(|(count, now)| now.count > count);
+            if stage.is_none_or(|it| it == 0 && was_recovered) {
                 tenure.note_torn(id, Lost::ConsumerGroup(&receipt.group));
             }
             Some(StoredShare {

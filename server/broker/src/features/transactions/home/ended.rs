@@ -30,7 +30,7 @@ use crate::{Error, timing::POLL_INTERVAL, transactions::participant::Published};
 /// Longest pause before participants are asked again that did not answer.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Calls are answered even if the catalog has no leader.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+const CATALOG_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The row of a lost share stays so long. If the leader changes meanwhile, the next one names its transaction too.
 const LOST_ROW_LIFETIME: Duration = Duration::from_secs(60);
 const PARTICIPANTS_AT_ONCE: usize = 16;
@@ -59,7 +59,7 @@ impl Tenure {
         if self.shares.locked().is_empty() {
             return BTreeSet::new();
         }
-        let shares = match timeout(CATCH_UP_TIMEOUT, self.host.lookup.catch_up()).await {
+        let shares = match timeout(CATALOG_WAIT_MAX, self.host.lookup.catch_up()).await {
             Ok(()) => self.unchecked(),
             Err(_) => self.shares.locked().select(|_| true),
         };
