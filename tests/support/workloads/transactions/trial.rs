@@ -10,7 +10,7 @@ use kelda_proto::v1::{
     self, ErrorReason, GroupMode, cluster_service_client::ClusterServiceClient,
     group_service_client::GroupServiceClient, topic_service_client::TopicServiceClient,
 };
-use tonic::{Status, transport::Channel};
+use tonic::transport::Channel;
 
 use super::{
     checker::Pipe,
@@ -58,7 +58,13 @@ pub(super) async fn create_topic(
     clients.history().logs.extend(logs);
 }
 
-pub(super) async fn lead(node: &Channel, (topic, partition): (&str, i32), node_id: u64) {
+pub(super) async fn lead(node: &Channel, log: (&str, i32), node_id: u64) {
+    let moved = async || lead_if_replica(node, log, node_id).await.then_some(());
+    eventually("the node has a replica", moved).await;
+}
+
+/// Returns false if that node has no replica.
+async fn lead_if_replica(node: &Channel, (topic, partition): (&str, i32), node_id: u64) -> bool {
     let request = v1::TransferLeadershipRequest {
         topic: topic.to_owned(),
         partition,
@@ -72,11 +78,12 @@ pub(super) async fn lead(node: &Channel, (topic, partition): (&str, i32), node_i
         if moved.is_err() && started.elapsed() > SETTLED_WITHIN {
             told.call_once(|| eprintln!("{request:?} keeps failing: {moved:?}"));
         }
-        // The balancer may have moved the replica away since it was listed.
-        let is_gone = |it: &Status| reason(it) == Some(ErrorReason::NotAReplica);
-        moved.as_ref().err().is_none_or(is_gone).then_some(())
+        match moved {
+            Ok(_) => Some(true),
+            Err(status) => (reason(&status) == Some(ErrorReason::NotAReplica)).then_some(false),
+        }
     })
-    .await;
+    .await
 }
 
 /// Gives each of its partitions a random leader, also those of the homes and the coordinators.
@@ -86,7 +93,8 @@ pub(super) async fn spread_leaders(cluster: &Cluster, clients: &Clients) {
     let is_ours = |name: &str| name.starts_with("__") || logs.keys().any(|it| it.0 == name);
     join_all(places.iter().filter(|it| is_ours(&it.topic)).map(|it| {
         let id = it.replica_ids[below(it.replica_ids.len())];
-        lead(clients.any(), (&it.topic, it.partition), id)
+        // The balancer may have moved the replica away since it was listed.
+        lead_if_replica(clients.any(), (&it.topic, it.partition), id)
     }))
     .await;
 }
