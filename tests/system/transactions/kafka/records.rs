@@ -1,7 +1,10 @@
 //! Commits, aborts and fencing.
 
 use kelda_proto::v1::{self, transaction_service_client::TransactionServiceClient};
-use support::kafka::{addresses, cluster};
+use support::{
+    cluster::Cluster,
+    kafka::{addresses, cluster},
+};
 
 use super::*;
 use crate::transactions::fixtures::run;
@@ -174,8 +177,8 @@ async fn an_open_transaction_spans_all_nodes_and_outlasts_their_crash() {
     assert_eq!(reconnect().await.offset(true).await, Ok(7));
 }
 
-#[tokio::test]
-async fn a_forced_recovery_names_an_open_transaction_and_the_command_that_undoes_it() {
+/// Kills the only replica of one of the two partitions of an open transaction. Returns the place of a running node too.
+async fn lose_part() -> (Cluster, usize, Writer) {
     let mut cluster = cluster(3, &["--rebalance-interval=1h"]).await;
     cluster.create_topic(TOPIC, 2, 1).await;
     let lost = cluster.leader(TOPIC, 0, None).await;
@@ -184,6 +187,26 @@ async fn a_forced_recovery_names_an_open_transaction_and_the_command_that_undoes
     writer.write(0, "lost").await;
     writer.write(1, "other").await;
     cluster[lost].kill();
+    (cluster, at, writer)
+}
+
+#[tokio::test]
+async fn a_forced_recovery_names_the_commit_that_has_waited_for_its_partition() {
+    let (cluster, at, writer) = lose_part().await;
+    let reconnect = async || writer.over(Kafka::connect(addresses(&cluster)[at]).await);
+    eventually("the other part is visible", async || {
+        reconnect().await.end(COMMIT).await;
+        reconnect().await.values(1).await.pop()
+    })
+    .await;
+    let (code, said) = run(&cluster, at, "cluster recover-partitions --yes").await;
+    assert_eq!(code, Some(6), "{said}");
+    assert!(said.contains("lost its part in topic orders"), "{said}");
+}
+
+#[tokio::test]
+async fn a_forced_recovery_names_an_open_transaction_and_the_command_that_undoes_it() {
+    let (cluster, at, mut writer) = lose_part().await;
     let (code, said) = run(&cluster, at, "cluster recover-partitions --yes").await;
     assert_eq!(code, Some(6), "{said}");
     let (_, advice) = said.split_once("while it is open, kelda ").unwrap();
