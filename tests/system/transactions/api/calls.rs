@@ -177,3 +177,14 @@ async fn the_topic_of_the_homes_is_not_listed_and_cannot_be_deleted() {
         "",
     );
 }
+
+#[tokio::test]
+async fn a_node_without_the_topic_of_the_homes_calls_it_unknown_so_that_its_creator_asks_again() {
+    let request = v1::GetTopicRequest {
+        name: TRANSACTIONS_TOPIC.to_owned(),
+        topic_id: None,
+    };
+    let node = support::TestNode::ephemeral().await;
+    let status = node.topics().get_topic(request).await.unwrap_err();
+    support::assert_refused(&status, tonic::Code::NotFound, ErrorReason::UnknownTopic);
+}

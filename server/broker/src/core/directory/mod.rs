@@ -126,7 +126,9 @@ impl Known {
         self.directory.topic(name).map_err(|unknown| {
             if name.is_empty() {
                 Error::invalid("topic", "must be given")
-            } else if let Err(invalid) = check_name(name) {
+            } else if name != kelda_proto::TRANSACTIONS_TOPIC
+                && let Err(invalid) = check_name(name)
+            {
                 invalid
             } else if self.is_whole {
                 unknown

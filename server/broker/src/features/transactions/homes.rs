@@ -154,7 +154,7 @@ impl Homes {
             match timeout(ASK_TIMEOUT, call).await {
                 Ok(Ok(Some(Answer::Ended(ended)))) => ended.ids,
                 // A recovery of the cluster has kept the stages, but not the homes. Empty ones end them.
-                Ok(Err(Error::UnknownTopic { .. } | Error::InvalidTopicName { .. })) => {
+                Ok(Err(Error::UnknownTopic { .. })) => {
                     let _ = self.exists(true).await;
                     Vec::new()
                 }
