@@ -70,7 +70,7 @@ impl Broker {
         let scrubber = maintenance::scrub::Scrubber::new(&resources, directory.clone());
         tasks.spawn_on(scrubber.run().boxed(), &threads.background);
         let deleter = Deleter {
-            directory: directory.clone(),
+            lookup: Arc::clone(&broker.lookup),
             consumer_groups: Arc::clone(&broker.consumer_groups),
             storage: storage.clone(),
             holds_changed: Arc::clone(&broker.placement.holds_changed),

@@ -12,7 +12,10 @@ use tokio::{
 };
 
 use super::{State, hold::Holding};
-use crate::{directory::TopicHandle, log::Log};
+use crate::{
+    directory::{TopicHandle, lookup::TopicLookup},
+    log::Log,
+};
 
 /// Released log filters name it.
 const LOG_TARGET: &str = "kelda_broker::maintenance::candidate";
@@ -73,6 +76,16 @@ impl Candidate {
     /// All records of a topic that keeps them until they are settled: its consumer groups decide.
     pub(super) fn settled(topic: &TopicHandle, log: &Arc<Log>) -> Option<Self> {
         Self::expired(topic, log, log.bounds().end, Offset(0))
+    }
+
+    /// False if an operator has changed the settings that chose the records. The catalog knows that before the directory.
+    pub(super) fn is_current(&self, lookup: &TopicLookup) -> bool {
+        let (directory, catalog) = (lookup.directory(), lookup.catalog());
+        let name = &self.log.topic;
+        let known = directory.topic(name).ok().zip(catalog.topic(name));
+        known.is_some_and(|(open, newest)| {
+            open.config == self.config && open.topic.config == newest.config
+        })
     }
 
     /// The consumer groups are about to be asked.
@@ -162,7 +175,38 @@ fn unasked_end(deletion: &Deletion, waited: Duration, is_disk_short: bool) -> i6
 
 #[cfg(test)]
 mod tests {
+    use kelda_proto::{
+        internal::v1::catalog_command::{Command, UpdateTopic},
+        v1::TopicConfig,
+    };
+
     use super::*;
+    use crate::{
+        directory::logs,
+        testing::{TOPIC, broker, commit, create, on},
+    };
+
+    #[tokio::test]
+    async fn a_longer_retention_counts_before_the_directory_has_it() {
+        let (broker, mut tasks) = broker().await;
+        broker.topics.change(TOPIC, create(on(1))).await.unwrap();
+        tasks.shutdown().await;
+        let directory = broker.lookup.directory();
+        let topic = directory.topic(TOPIC).unwrap();
+        let candidate = Candidate::expired(topic, logs(topic)[0], Offset(1), Offset(0)).unwrap();
+        assert!(candidate.is_current(&broker.lookup));
+        let update = UpdateTopic {
+            name: TOPIC.to_owned(),
+            topic_id: topic.topic.id.0,
+            config: Some(TopicConfig {
+                retention_ms: Some(1 << 40),
+                ..TopicConfig::default()
+            }),
+            ..UpdateTopic::default()
+        };
+        commit(&broker.catalog, Command::UpdateTopic(update)).await;
+        assert!(!candidate.is_current(&broker.lookup));
+    }
 
     #[test]
     fn without_an_answer_only_a_lasting_lack_of_space_deletes_records() {

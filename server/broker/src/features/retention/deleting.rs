@@ -7,7 +7,7 @@ use kelda_proto::internal::v1::{Deletion, Hold};
 use kelda_storage::{Search, Storage};
 use kelda_types::lock::Locked as _;
 use tokio::{
-    sync::{Notify, watch},
+    sync::Notify,
     time::{Instant, sleep},
 };
 
@@ -16,7 +16,7 @@ use crate::{
     ConsumerGroups,
     consumer_groups::deletions::Plan,
     contract::offset,
-    directory::{Directory, logs},
+    directory::{logs, lookup::TopicLookup},
     log::{Backlog, Log},
     produce::backlog::{BacklogGate, is_filling},
 };
@@ -34,7 +34,7 @@ const FILLING_INTERVAL_MAX: Duration = Duration::from_millis(800);
 /// Trims and purges logs. Each task has a clone.
 #[derive(Clone)]
 pub(crate) struct Deleter {
-    pub(crate) directory: watch::Receiver<Arc<Directory>>,
+    pub(crate) lookup: Arc<TopicLookup>,
     pub(crate) consumer_groups: Arc<ConsumerGroups>,
     pub(crate) storage: Storage,
     /// Hears when a consumer group begins or ceases to hold a log.
@@ -47,6 +47,10 @@ type Overtaken = (Deletion, Option<Candidate>);
 impl Deleter {
     /// Trims the logs, and starts their purges.
     pub(super) async fn delete(&self, mut candidates: Vec<Candidate>) {
+        // Records may have come after a longer retention was acknowledged elsewhere. Without a catalog, the disk must not fill up.
+        if candidates.iter().any(|it| !it.deletion.keep_until_settled) {
+            let _ = self.lookup.catch_up_soon().await;
+        }
         for _ in 0..ROUNDS_MAX {
             if candidates.is_empty() {
                 return;
@@ -58,6 +62,7 @@ impl Deleter {
                 .plan(&deletions(&candidates))
                 .boxed()
                 .await;
+            candidates.retain(|it| it.is_current(&self.lookup));
             self.narrow(&plan, &mut candidates);
             let (queued, free): (Vec<_>, Vec<_>) = candidates
                 .into_iter()
@@ -105,7 +110,7 @@ impl Deleter {
     }
 
     async fn trim_all(&self, plan: &Plan, candidates: Vec<Candidate>) -> Vec<Overtaken> {
-        let directory = Arc::clone(&self.directory.borrow());
+        let directory = self.lookup.directory();
         let is_sparse = |it: &Deletion| {
             directory
                 .topic(&it.topic)
@@ -125,8 +130,7 @@ impl Deleter {
 
     async fn trim(&self, hold: Option<&Hold>, mut candidate: Candidate) -> Option<Overtaken> {
         let (log, deletion) = (&candidate.log, &candidate.deletion);
-        // An operator may have raised the retention meanwhile.
-        if self.directory.borrow().topic(&log.topic).ok()?.config != candidate.config {
+        if !candidate.is_current(&self.lookup) {
             return None;
         }
         let mut end_offset = candidate.end_offset(hold, &self.holds_changed);
@@ -178,7 +182,7 @@ impl Deleter {
         let mut pause = FILLING_INTERVAL;
         loop {
             gate.wanted.notified().await;
-            let (now, started) = (Arc::clone(&self.directory.borrow()), Instant::now());
+            let (now, started) = (self.lookup.directory(), Instant::now());
             let (mut candidates, mut starts) = (Vec::new(), Vec::new());
             for topic in now.topics().filter(|it| it.config.keep_until_settled) {
                 let limit = topic.config.retention_bytes.unwrap_or(u64::MAX);

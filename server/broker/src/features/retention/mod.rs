@@ -124,7 +124,7 @@ async fn run(
     interval: Duration,
 ) {
     let clock = AgeClock::new(raft_groups.peers().clocks().clone());
-    let mut directory = deleter.directory.clone();
+    let mut directory = deleter.lookup.watch();
     let (mut jobs, mut catalog_purge) = (JoinSet::new(), JoinSet::new());
     let mut known = None;
     let mut forgotten = 0;
