@@ -3,8 +3,8 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use prost::{DecodeError, Message as _};
-use prost_types::FileDescriptorSet;
+use prost::{DecodeError, Message};
+use prost_types::ServiceDescriptorProto;
 
 use crate::auth::Rule;
 
@@ -30,6 +30,21 @@ pub struct Methods {
     unknown: Method,
 }
 
+/// A `google.protobuf.FileDescriptorSet` with only the fields that name methods. The others take long to decode.
+#[derive(Message)]
+struct FileSet {
+    #[prost(message, repeated, tag = "1")]
+    file: Vec<File>,
+}
+
+#[derive(Message)]
+struct File {
+    #[prost(string, tag = "2")]
+    package: String,
+    #[prost(message, repeated, tag = "6")]
+    service: Vec<ServiceDescriptorProto>,
+}
+
 impl Methods {
     /// Reads encoded `google.protobuf.FileDescriptorSet`s. Methods outside `kelda.…` packages, which are health and
     /// reflection, are probes.
@@ -46,8 +61,8 @@ impl Methods {
             },
         };
         for encoded in descriptors {
-            for file in FileDescriptorSet::decode(*encoded)?.file {
-                let package = file.package().to_owned();
+            for file in FileSet::decode(*encoded)?.file {
+                let package = &file.package;
                 for service in &file.service {
                     for method in &service.method {
                         let name = format!("{package}.{}/{}", service.name(), method.name());

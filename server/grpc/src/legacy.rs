@@ -63,8 +63,7 @@ pub(super) fn service(
         status: Arc::clone(broker.status()),
         topics: Arc::clone(broker.topics()),
     });
-    let (reflection_v1, reflection_v1alpha) = reflection::services(kelda_legacy::DESCRIPTORS)
-        .expect("the descriptors were compiled by our own build");
+    let (reflection_v1, reflection_v1alpha) = reflection::services(kelda_legacy::DESCRIPTORS);
     let routes = OldRoutes {
         translator: Arc::clone(&translator),
         routes,

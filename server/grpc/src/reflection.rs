@@ -1,13 +1,16 @@
 //! Server reflection, v1 and v1alpha: tools such as grpcurl need no proto files.
 
-use std::{convert::Infallible, sync::LazyLock};
+use std::{
+    convert::Infallible,
+    sync::{Arc, LazyLock},
+};
 
 use http::{Request, Response};
 use kelda_admission::{ReceiveBody, auth::Authorizer};
 use prost::{DecodeError, Message as _};
 use prost_types::FileDescriptorProto;
 use tonic::body::Body;
-use tonic_reflection::server::{Builder, Error};
+use tonic_reflection::server::Builder;
 use tower::{ServiceExt as _, service_fn, util::BoxCloneSyncService};
 
 use super::health_list;
@@ -30,31 +33,34 @@ pub(super) static DESCRIPTORS: LazyLock<Vec<&[u8]>> = LazyLock::new(|| {
 /// Package of what nodes say to each other, on another port.
 const INTERNAL: &str = "kelda.internal.v1";
 
+const COMPILED: &str = "the descriptors were compiled by our own build";
+
 /// The services of v1 and v1alpha, for a port with the contract of these descriptors.
-pub(super) fn services(contract: &'static [u8]) -> Result<(Boxed, Boxed), Error> {
-    let mut files = public_files(contract)?;
-    files.extend(&DESCRIPTORS[1..]);
-    let builder = || {
+pub(super) fn services(contract: &'static [u8]) -> (Boxed, Boxed) {
+    let builder = move || {
+        let mut files = public_files(contract).expect(COMPILED);
+        files.extend(&DESCRIPTORS[1..]);
         // They are among the descriptors, both of them.
         let builder = Builder::configure().include_reflection_service(false);
         files
-            .iter()
-            .copied()
+            .into_iter()
             .fold(builder, Builder::register_encoded_file_descriptor_set)
     };
-    Ok((
-        with_identity(BoxCloneSyncService::new(builder().build_v1()?)),
-        with_identity(BoxCloneSyncService::new(builder().build_v1alpha()?)),
-    ))
+    (
+        with_identity(move || BoxCloneSyncService::new(builder().build_v1().expect(COMPILED))),
+        with_identity(move || BoxCloneSyncService::new(builder().build_v1alpha().expect(COMPILED))),
+    )
 }
 
-/// The library's service checks nothing, and the layer admits strangers while `anonymous` has any grant.
-fn with_identity(service: Boxed) -> Boxed {
+/// The library's service checks nothing, and the layer admits strangers while `anonymous` has any grant. The first call builds
+/// the service, since it decodes and keeps all descriptors, and most nodes never get such a call.
+fn with_identity(build: impl FnOnce() -> Boxed + Send + 'static) -> Boxed {
+    let service = Arc::new(LazyLock::new(build));
     BoxCloneSyncService::new(service_fn(move |request: Request<ReceiveBody<Body>>| {
         let (service, caller) = (service.clone(), Authorizer::of(request.extensions()));
         async move {
             match caller.require_identity(&[]).await {
-                Ok(()) => service.oneshot(request).await,
+                Ok(()) => Boxed::clone(&service).oneshot(request).await,
                 Err(denied) => Ok(denied.status().into_http()),
             }
         }

@@ -62,8 +62,7 @@ impl Routes {
             unread_timeout: options.unread_timeout,
         };
         let contract = contract(broker, stopping, consume);
-        let (reflection_v1, reflection_v1alpha) = reflection::services(kelda_proto::DESCRIPTORS)
-            .expect("the descriptors were compiled by our own build");
+        let (reflection_v1, reflection_v1alpha) = reflection::services(kelda_proto::DESCRIPTORS);
         let names = SERVICE_NAMES.to_vec();
         let health_list = HealthList {
             services: names.clone(),
