@@ -3,6 +3,7 @@
 use std::{
     env, fs, io,
     path::{Path, PathBuf},
+    sync::OnceLock,
 };
 
 /// Names a binary to test instead of the one that was built with the tests.
@@ -30,10 +31,20 @@ pub enum Build {
 
 impl Build {
     pub fn path(self) -> PathBuf {
+        // A check reads the times of all sources, and a test may start hundreds of processes.
+        static THIS: OnceLock<PathBuf> = OnceLock::new();
+        static TOMORROW: OnceLock<PathBuf> = OnceLock::new();
         match self {
-            Self::This => env::var_os(BINARY)
-                .map_or_else(|| built("kelda", "run `make build`"), PathBuf::from),
-            Self::Tomorrow => built("kelda-tomorrow", "run `make rolling`"),
+            Self::This => env::var_os(BINARY).map_or_else(
+                || {
+                    THIS.get_or_init(|| built("kelda", "run `make build`"))
+                        .clone()
+                },
+                PathBuf::from,
+            ),
+            Self::Tomorrow => TOMORROW
+                .get_or_init(|| built("kelda-tomorrow", "run `make rolling`"))
+                .clone(),
             Self::Release(commit) => {
                 let binary = crate::root().join(format!("target/releases/{commit}/kelda"));
                 assert!(binary.exists(), "run `tools/build-release {commit}`");
