@@ -4,8 +4,11 @@ use std::time::{Duration, Instant};
 
 use super::PATIENCE;
 
-/// Pause between two looks at a condition that nothing announces.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+/// The pause before the next look at a condition that nothing announces. It grows with the wait: a look may call every node or
+/// start a process, and a long wait would keep a core busy with them.
+fn pause_after(waited: Duration) -> Duration {
+    (waited / 10).clamp(Duration::from_millis(5), Duration::from_millis(200))
+}
 
 /// The output of a future that must end soon.
 pub async fn soon<F: Future>(what: &str, future: F) -> F::Output {
@@ -35,6 +38,6 @@ where
             return seen;
         }
         assert!(started.elapsed() < limit, "not within {limit:?}: {what}");
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(pause_after(started.elapsed())).await;
     }
 }

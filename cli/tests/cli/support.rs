@@ -209,7 +209,9 @@ pub(crate) fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
     let started = Instant::now();
     while !condition() {
         assert!(started.elapsed() < PATIENCE, "{what} does not happen");
-        thread::sleep(Duration::from_millis(5));
+        // A condition may start a process each time.
+        let pause = started.elapsed() / 10;
+        thread::sleep(pause.clamp(Duration::from_millis(5), Duration::from_millis(200)));
     }
 }
 
