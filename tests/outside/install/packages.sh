@@ -20,7 +20,10 @@ cp -r --parents README.md docs/start/install.md tests/outside/install tests/outs
 tools/package "$kelda" "$work/files/dist" >/dev/null
 
 if command -v lintian >/dev/null; then
-    lintian --allow-root --fail-on error,warning "$work"/files/dist/*.deb
+    # The binary of the tests has a fixed address: see tools/rustc-wrapper.
+    expected=()
+    [[ $kelda != */debug/kelda ]] || expected=(--suppress-tags hardening-no-pie)
+    lintian --allow-root --fail-on error,warning "${expected[@]}" "$work"/files/dist/*.deb
     ok "lintian has no error and no warning"
 else
     echo "not checked: lintian is not installed"
