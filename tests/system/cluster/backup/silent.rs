@@ -8,7 +8,9 @@ use super::operator::{Operator, items};
 /// Gossip takes a silent node for alive much longer.
 async fn only_unready(operator: &Operator, silent: &Value) {
     eventually("only that node is not ready", async || {
-        let nodes = operator.json("cluster nodes");
+        // Nodes that have just been started may not listen yet.
+        let listed = operator.start("cluster nodes -o json").wait();
+        let nodes = (listed.code == Some(0)).then(|| listed.json())?;
         let unready = items(&nodes).iter().filter(|it| it["ready"] == false);
         unready.map(|it| &it["name"]).eq([silent]).then_some(())
     })
