@@ -227,6 +227,8 @@ impl Scheduler {
             }
             return Ok(SLEEP_MAX.min(Duration::from_millis(left_ms.cast_unsigned())));
         }
+        // The tick before may be decided, and not be in the topic yet.
+        tenure.wait_for_resumed(row.topic_id).await;
         let tasks = tenure.state::<Tasks>();
         let _permit = tasks.lanes[row.topic_id as usize % LANES].acquire().await;
         let (schedule, now_ms) = (&mut row.schedule, tenure.now_ms());
