@@ -27,8 +27,13 @@ const ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Longest wait for a change that a node may ask for.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// What the catalog's leader said last, and when it was asked.
-type CachedOverview = tokio::sync::Mutex<Option<(Instant, Arc<Overview>)>>;
+/// What the catalog's leader said last.
+struct CachedOverview {
+    overview: Arc<Overview>,
+    asked: Instant,
+    /// The nodes of the cluster at that time. One that has joined since would seem dead, and get no replica of a new topic.
+    nodes: Vec<NodeId>,
+}
 
 /// The source of overviews on this node.
 pub struct Overviews {
@@ -36,7 +41,7 @@ pub struct Overviews {
     raft_groups: Groups,
     lookup: Arc<TopicLookup>,
     reports: Reports,
-    cached: CachedOverview,
+    cached: tokio::sync::Mutex<Option<CachedOverview>>,
 }
 
 impl Overviews {
@@ -47,7 +52,7 @@ impl Overviews {
     ) -> Self {
         Self {
             reports: Reports::new(raft_groups.node()),
-            cached: CachedOverview::default(),
+            cached: tokio::sync::Mutex::default(),
             catalog,
             raft_groups,
             lookup,
@@ -120,14 +125,20 @@ impl Overviews {
         let asked = async {
             let mut cached = self.cached.lock().await;
             let shared_for = SHARED_FOR.max(self.lookup.directory().pause());
-            if let Some((asked, overview)) = &*cached
-                && came.saturating_duration_since(*asked) < shared_for
+            let nodes = Vec::from_iter(self.catalog.view().present_nodes().map(|it| it.id));
+            if let Some(cached) = &*cached
+                && came.saturating_duration_since(cached.asked) < shared_for
+                && cached.nodes == nodes
             {
-                return Some(Arc::clone(overview));
+                return Some(Arc::clone(&cached.overview));
             }
-            let now = Instant::now();
+            let asked = Instant::now();
             let overview = Arc::new(self.ask_overview(0, Duration::ZERO).await?);
-            *cached = Some((now, Arc::clone(&overview)));
+            *cached = Some(CachedOverview {
+                overview: Arc::clone(&overview),
+                asked,
+                nodes,
+            });
             Some(overview)
         };
         timeout(SOON, asked).await.ok()?
