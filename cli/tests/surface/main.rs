@@ -1,7 +1,7 @@
 //! This build has everything that scripts could rely on in a release.
 //!
 //! `tests/releases/COMMIT/surface.txt` lists that for each release, one fact per line. The same code records a release and
-//! checks a build, by running its binary. `probes` tries the lines about commands, flags, variables and keys one by one;
+//! checks a build, by running its binary. `probes` tries the lines about commands, flags, variables and keys;
 //! `scenario` uses real nodes, and writes down their exit codes, JSON, routes and metrics.
 
 mod binary;

@@ -9,7 +9,7 @@
 //! | `variable KELDA_PORT` | the variable is read |
 //! | `key port = 8080` | a node takes a file with this line |
 
-use std::thread;
+use std::{collections::BTreeMap, thread};
 
 use rustix::process::Signal;
 
@@ -43,14 +43,44 @@ impl<'a> Probes<'a> {
 
     /// The lines that hold. Lines of other kinds are left to the scenario.
     pub(crate) fn holding(&self, lines: &Lines) -> Lines {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for line in lines {
+            let command = line.strip_prefix("flag ").map(|it| flag_of(it).0);
+            groups.entry(command.ok_or(line)).or_default().push(line);
+        }
         let share = |first: usize| -> Lines {
-            let lines = lines.iter().skip(first).step_by(THREADS);
-            lines.filter(|it| self.holds(it)).cloned().collect()
+            let groups = groups.values().skip(first).step_by(THREADS);
+            groups.flat_map(|it| self.holding_of(it)).collect()
         };
         thread::scope(|scope| {
             let threads = Vec::from_iter((0..THREADS).map(|it| scope.spawn(move || share(it))));
             let shares = threads.into_iter().map(|it| it.join().expect("no panic"));
             shares.flatten().collect()
+        })
+    }
+
+    /// Several lines are flags of one command. It refuses them together if it lacks one, and then each half is tried.
+    fn holding_of(&self, lines: &[&String]) -> Vec<String> {
+        let (first, second) = lines.split_at(lines.len() / 2);
+        let holds = match lines {
+            [line] => self.holds(line),
+            _ => self.has_flags(lines),
+        };
+        match (holds, first) {
+            (true, _) => lines.iter().copied().cloned().collect(),
+            (false, []) => Vec::new(),
+            (false, _) => [self.holding_of(first), self.holding_of(second)].concat(),
+        }
+    }
+
+    /// A switch that has come to take a value could swallow the word after it. So the flags are tried in both orders.
+    fn has_flags(&self, lines: &[&String]) -> bool {
+        let flags = lines.iter().map(|it| flag_of(&it["flag ".len()..]));
+        let (commands, mut words): (Vec<_>, Vec<_>) = flags.unzip();
+        (0..2).all(|_| {
+            words.reverse();
+            let call = format!("{} {} --help", commands[0], words.join(" "));
+            self.binary.run(&call).code == Some(0)
         })
     }
 
@@ -135,6 +165,14 @@ impl<'a> Probes<'a> {
         node.signal(Signal::KILL).stderr.lines().any(is_warning)
             || ["--help", "serve --help"].iter().any(is_shown)
     }
+}
+
+/// The command of a line about a flag, and a word that uses the flag.
+fn flag_of(line: &str) -> (&str, String) {
+    let with_value = line.strip_suffix(" VALUE");
+    let (command, flag) = last_word(with_value.unwrap_or(line));
+    let value = with_value.map_or("", |_| "=x");
+    (command, format!("{flag}{value}"))
 }
 
 fn last_word(text: &str) -> (&str, &str) {
