@@ -264,6 +264,14 @@ impl Catalog {
         self.nodes().filter(|node| node.present)
     }
 
+    /// Whether a later node has the name and the address of this one, as after the loss of its disk.
+    pub fn is_replaced(&self, id: NodeId) -> bool {
+        self.node(id).is_some_and(|old| {
+            let mut later = self.present_nodes().filter(|it| it.id > id);
+            later.any(|new| new.name == old.name && new.peer_address == old.peer_address)
+        })
+    }
+
     /// Returns a node.
     pub fn node(&self, id: NodeId) -> Option<&Node> {
         self.nodes.get(&id)

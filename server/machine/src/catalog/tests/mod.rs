@@ -460,3 +460,23 @@ fn an_update_applies_only_to_the_configuration_that_it_builds_on() {
         assert_eq!(catalog.topic("a").unwrap().config.retention_ms, Some(5000));
     }
 }
+
+#[test]
+fn only_a_later_node_with_the_same_name_and_address_replaces_one() {
+    let mut catalog = Catalog::new();
+    let nodes = [("a", "h:1"), ("b", "h:2"), ("a", "h:2"), ("a", "h:1")];
+    for (id, (name, address)) in (1..).zip(nodes) {
+        let register = |id| RegisterNode {
+            id,
+            name: name.to_owned(),
+            address: address.to_owned(),
+            peer_address: address.to_owned(),
+            ..RegisterNode::default()
+        };
+        apply(&mut catalog, Command::RegisterNode(register(0))).expect("it has joined");
+        assert!(!catalog.is_replaced(NodeId(1)));
+        apply(&mut catalog, Command::RegisterNode(register(id))).expect("it has come");
+    }
+    let replaced = [1, 2, 3, 4].map(|id| catalog.is_replaced(NodeId(id)));
+    assert_eq!(replaced, [true, false, false, false]);
+}

@@ -78,8 +78,11 @@ impl Overviews {
         }
         let catalog = self.catalog.view();
         let mut alive = raft_group.present();
-        alive.retain(|node| catalog.node(*node).is_some());
         let is_silent = |node: &NodeId| self.raft_groups.is_lost(*node);
+        // A silent node may only be restarting, unless a new one has come in its place.
+        alive.retain(|id| {
+            catalog.node(*id).is_some() && !(is_silent(id) && catalog.is_replaced(*id))
+        });
         let silent = alive.iter().copied().filter(is_silent).collect();
         self.reports.note_alive(raft_group.term(), alive, silent);
         Some(*self.reports.version.borrow())
