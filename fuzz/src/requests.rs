@@ -73,9 +73,15 @@ fn update_topic(bytes: &[u8]) {
     usable(&update);
 }
 
-/// Whatever was asked for, what is in force is valid.
+/// Whatever was asked for, what is in force is valid. Only settings that exclude each other have no nearest valid value, and no
+/// release has accepted them.
 fn usable(config: &TopicConfig) {
-    let in_force = TopicConfig::from(Effective::of(config));
+    let effective = Effective::of(config);
+    let in_force = TopicConfig::from(effective);
+    if effective.requires_keys() && (effective.keep_until_settled || effective.tiered) {
+        assert_ne!(validate(config), []);
+        return;
+    }
     assert_eq!(validate(&in_force), []);
     if validate(config).is_empty() {
         assert_eq!(
