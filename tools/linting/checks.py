@@ -64,6 +64,10 @@ def exempt_modules() -> Iterable[str]:
             yield path.parent.name if (path.parent / "__init__.py").is_file() else path.stem
 
 
+def cc(files: list[Path]) -> bool:
+    return run("cc", "-fsyntax-only", "-Wall", "-Wextra", "-Werror", *files)
+
+
 def shellcheck(files: list[Path]) -> bool:
     return run("shellcheck", "--external-sources", "--source-path=SCRIPTDIR", *files)
 
@@ -129,6 +133,7 @@ CHECKS: list[tuple[str, str, Callable[[list[Path]], bool]]] = [
     ("ruff format", "python", ruff_format),
     ("mypy", "python", mypy),
     ("shellcheck", "shell", shellcheck),
+    ("cc", "c", cc),
     ("gofmt", "go", gofmt),
     ("go vet", "go", go_vet),
     ("biome for JavaScript", "web", biome),

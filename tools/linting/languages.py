@@ -16,6 +16,7 @@ RUST_WORKSPACES = ["Cargo.toml", "fuzz/Cargo.toml", "clients/rust/api/Cargo.toml
 CLIENT_GO_MODULES = [Path("clients/go"), Path("clients/go/tools")]
 
 SUFFIXES = {
+    "c": ".c",
     "go": ".go",
     "java": ".java",
     "proto": ".proto",

@@ -34,6 +34,7 @@ class Lint(unittest.TestCase):
                 "c/halts.js": "debugger;\n",
                 "c/halts.test.ts": "debugger;\n",
                 "c/wrong.ts": 'export const x: number = "x";\n',
+                "e/unused.c": "int f(int x) { return 0; }\n",
                 "d/Raw.java": "class Raw { java.util.List list; }\n",
                 "bench/crooked.proto": 'syntax   = "proto3";\n',
                 ".github/workflows/a.yml": WORKFLOW % "nothing.here",
@@ -42,7 +43,7 @@ class Lint(unittest.TestCase):
         self.assertEqual(result.returncode, 1)
         self.assertEqual(
             result.stdout.splitlines()[-1],
-            "tools/lint: failed: ruff check, ruff format, mypy, shellcheck, gofmt, go vet, biome for JavaScript, "
+            "tools/lint: failed: ruff check, ruff format, mypy, shellcheck, cc, gofmt, go vet, biome for JavaScript, "
             "biome for TypeScript, tsc, javac, buf format, actionlint",
             result.stdout,
         )
