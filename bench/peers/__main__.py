@@ -7,6 +7,7 @@ import signal
 import sys
 from pathlib import Path
 
+import interference_parts
 import kafka_parts
 import libraries
 import report
@@ -25,6 +26,7 @@ IN_PARTS = {
     "tables": (table_parts.PARTS, KAFKA_TABLE_SETTINGS),
     "kafka": (kafka_parts.PARTS, KAFKA_SETTINGS),
     "transactions": (transaction_parts.PARTS, KAFKA_TRANSACTION_SETTINGS),
+    "interference": (interference_parts.PARTS, KAFKA_SETTINGS),
     "tiering": (tier_parts.PARTS, ""),
 }
 

@@ -41,8 +41,8 @@ def lone_node(rig: Rig) -> Iterator[Server]:
 
 
 @contextlib.contextmanager
-def cluster(rig: Rig, count: int) -> Iterator[Server]:
-    """Nodes in a process each; gives the Kafka port of the last."""
+def cluster(rig: Rig, count: int, *, for_kafka: bool = False) -> Iterator[Server]:
+    """Nodes in a process each; gives a port of the last."""
     binary = rig.servers.binary
     seeds: list[str] = []
     with contextlib.ExitStack() as stack:
@@ -54,14 +54,14 @@ def cluster(rig: Rig, count: int) -> Iterator[Server]:
             process = stack.enter_context(listening(command, port))
             wait_until_healthy(rig, f"127.0.0.1:{port}")
             seeds = [f"--seeds=127.0.0.1:{cluster_port}"]
-        yield Server(f"127.0.0.1:{kafka_port}", process.pid)
+        yield Server(f"127.0.0.1:{kafka_port if for_kafka else port}", process.pid)
 
 
 def on_both(rig: Rig, flags: str, replicas: int = 1) -> Runs:
     def start(side: str) -> contextlib.AbstractContextManager[Server]:
         if side == "kafka":
             return rig.servers.start(side)
-        return lone_node(rig) if replicas == 1 else cluster(rig, replicas)
+        return lone_node(rig) if replicas == 1 else cluster(rig, replicas, for_kafka=True)
 
     def turn(side: str, _: int) -> Figures:
         with start(side) as server:

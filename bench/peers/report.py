@@ -30,6 +30,11 @@ PINS = {
     },
     "kafka": {**KAFKA_PIN, "go/go.mod": r"/(franz-go) v([\d.]+)"},
     "transactions": {**KAFKA_PIN, "go/go.mod": r"/(franz-go) v([\d.]+)"},
+    "interference": {
+        **KAFKA_PIN,
+        "Makefile": r"(redis-server)=([\d.]+)",
+        "go/go.mod": r"/(franz-go|go-redis)(?:/v9)? v([\d.]+)",
+    },
     "tiering": {"Makefile": r"(seaweedfs)=([\d.]+)"},
     "clients": {
         **KAFKA_PIN,
@@ -131,7 +136,7 @@ def write(arguments, storage_format, figures, faults):
     """Replaces peers.json or clients.json, or the measured parts of another case."""
     name = arguments.in_parts or ("peers" if arguments.libraries is None else "clients")
     words = ["python3 -B bench/peers --kelda target/release/kelda"]
-    for option in ("case", "libraries", "tables", "kafka", "transactions", "tiering", "system"):
+    for option in ("case", "libraries", "tables", "kafka", "transactions", "interference", "tiering", "system"):
         if (chosen := getattr(arguments, option)) is not None:
             words += [f"--{option}", *map(str, chosen)]
     if name == "tables":

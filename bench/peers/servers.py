@@ -5,7 +5,7 @@ import json
 import os
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -60,10 +60,11 @@ class Servers(contextlib.ExitStack):
         self.binary, self.disk, self.kafka_settings = binary, disk, kafka_settings
         self.kafka: Kafka | None = None
 
-    def start(self, system: str) -> contextlib.AbstractContextManager[Server]:
+    def start(self, system: str, variables: Sequence[str] = ()) -> contextlib.AbstractContextManager[Server]:
+        """Each of the variables is `NAME=value`. Kafka gets none."""
         # Nothing that an earlier run left in the page cache is written during this one.
         os.sync()
-        return self._kafka() if system == "kafka" else self._new(system)
+        return self._kafka() if system == "kafka" else self._new(system, variables=variables)
 
     @contextlib.contextmanager
     def topic(self, system: str, fsync: bool) -> Iterator[tuple[str, str]]:
@@ -110,7 +111,7 @@ class Servers(contextlib.ExitStack):
             raise
 
     @contextlib.contextmanager
-    def _new(self, system: str, fsync: bool = True) -> Iterator[Server]:
+    def _new(self, system: str, fsync: bool = True, variables: Sequence[str] = ()) -> Iterator[Server]:
         with contextlib.ExitStack() as stack:
             directory, port = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=self.disk))), free_port()
             if system == "nats":
@@ -121,7 +122,7 @@ class Servers(contextlib.ExitStack):
                 command = rabbitmq(directory, port, stack.enter_context(port_mapper()))
             else:
                 command = kelda(self.binary, directory, port)
-            yield Server(f"127.0.0.1:{port}", stack.enter_context(listening(command, port)).pid)
+            yield Server(f"127.0.0.1:{port}", stack.enter_context(listening(["env", *variables, *command], port)).pid)
 
 
 def kelda(binary: Path, directory: Path, port: int) -> Command:

@@ -24,7 +24,7 @@ Runs = dict[str, list[Figures]]
 # Each with its peer.
 Parts = dict[str, tuple[Callable[[Rig], Measures], str]]
 
-COLUMNS = SYSTEMS | {"earlier": "earlier build"}
+COLUMNS = SYSTEMS | {"earlier": "earlier build", "second": "second cluster"}
 GROWTH = 10
 # A node returns its free pages after one whole interval of 10 s in which it was idle.
 REST_SECONDS = 22

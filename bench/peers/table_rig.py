@@ -45,11 +45,14 @@ class Rig:
             options += ["-kafka-data", self.servers.kafka.data]
         return self.client(f"{table.system}, {name}", table.system, table.server, options)
 
+    def command(self, system: str, server: Server, options: Command) -> Command:
+        broker = f"-system {system} -address {server.address} -pid {server.pid} -topic {server.topic}"
+        return [TARGET / "go-peers", *broker.split(), "-seconds", str(self.arguments.seconds), *options]
+
     def client(
         self, title: str, system: str, server: Server, options: Command, timeout: float = STEP_SECONDS_MAX
     ) -> Figures:
-        broker = f"-system {system} -address {server.address} -pid {server.pid} -topic {server.topic}"
-        command = [TARGET / "go-peers", *broker.split(), "-seconds", str(self.arguments.seconds), *options]
+        command = self.command(system, server, options)
         figures = dict(json.loads(output_of(command, timeout + 3 * self.arguments.seconds)))
         print(title, *(f"{name} {number(value)}" for name, value in figures.items()), sep=", ", file=sys.stderr)
         return figures

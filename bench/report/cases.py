@@ -107,6 +107,14 @@ COMPARISONS = (
         },
     ),
     Case(
+        "interference",
+        "Small writes through the Go clients while another client imports into another topic, and while each sync "
+        "takes 1 ms longer. In the column of the second cluster, the import goes to other nodes on the same disk and "
+        "cores. [README.md](README.md#interference) has the method.",
+        also=".",
+        systems=("Kelda", "second cluster", "Kafka", "Redis"),
+    ),
+    Case(
         "tiering",
         "Tiered topics beside untiered ones, with values of 1 KiB. The store is SeaweedFS on loopback, which shares "
         "the cores with the node and the client. [README.md](README.md#tiering) has the method.",
@@ -243,7 +251,8 @@ REPLICATION = (
     ),
     Case(
         "delay",
-        "Three replicas with round trips of 20 and 40 ms between the nodes, beside none.",
+        "Three replicas with round trips of 20 and 40 ms between the nodes, beside none. With one of 2 ms, small "
+        "writes during an import, beside an import into a second cluster.",
         "the window of HTTP/2, 4 MiB, limits a connection between nodes to 200 MB/s at a round trip of 20 ms.",
         grids=(r"^(?P<row>.+), RF 3, (?P<column>.+) \[",),
     ),

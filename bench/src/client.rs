@@ -265,6 +265,19 @@ impl<'a> Client<'a> {
         ])
     }
 
+    /// `kelda bench delivery`: 1,000 jobs a second go through a queue to a worker that waits, for `run` long.
+    pub(crate) fn jobs(&self, topic: &str, run: Duration) -> Result<Load> {
+        let seconds = format!("--seconds={}", run.as_secs());
+        self.bench(&[
+            "delivery",
+            "--topic",
+            topic,
+            "--mode=queue",
+            "--rate=1000",
+            &seconds,
+        ])
+    }
+
     /// `kelda bench consume` from the start of the topic to its end.
     pub(crate) fn read_to_end(&self, topic: &str) -> Result<Load> {
         self.bench(&["consume", "--topic", topic, "--to-end", "--streams", "1"])

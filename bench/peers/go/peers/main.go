@@ -17,7 +17,7 @@ import (
 
 var (
 	systemName   = flag.String("system", "kelda", "kelda, kafka, nats, redis or rabbitmq")
-	workloadName = flag.String("workload", "", "callers, delivery, settle, read, stream, transform, bulk, delivery-beside-open, store or read-once")
+	workloadName = flag.String("workload", "", "one of the keys of the map workloads, such as callers or delivery")
 	address      = flag.String("address", "", "host:port of the broker")
 	brokerPID    = flag.Int("pid", 0, "process of the broker")
 	topic        = flag.String("topic", "load", "topic to create")
@@ -83,6 +83,7 @@ var (
 	workloads = map[string]func(system) figures{
 		"callers": callers, "delivery": delivery, "settle": settle, "read": read, "stream": stream,
 		"transform": transform, "bulk": bulk, "delivery-beside-open": deliveryBesideOpen, "store": store, "read-once": readOnce,
+		"import": importUntilEOF, "lone-put": lonePut, "lone-transaction": loneTransaction,
 	}
 )
 

@@ -58,6 +58,7 @@ func delivery(s system) figures {
 	const skipped = int(warmUp / interval)
 	count := skipped + max(1, int(measured()/interval))
 	sent, arrived := make([]time.Time, count), make([]time.Time, count+1)
+	acks := make([]time.Duration, count)
 	seen, joined := newTally(count+1), make(chan struct{})
 	stop, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -80,7 +81,10 @@ func delivery(s system) figures {
 			meter = startMeter()
 		}
 		sent[number] = at
-		sends.Go(func() { producer.produce(number, numbered(number)) })
+		sends.Go(func() {
+			producer.produce(number, numbered(number))
+			acks[number] = time.Since(at)
+		})
 	}
 	sends.Wait()
 	<-seen.complete
@@ -89,6 +93,7 @@ func delivery(s system) figures {
 		waits = append(waits, arrived[number].Sub(sent[number]))
 	}
 	result := meter.stop(len(waits)).withPercentiles(waits)
+	result["ack_p50"] = figures{}.withPercentiles(acks[skipped:])["p50"]
 	if *mode != "log" {
 		expect("unsettled", s.unsettled, 0)
 	}

@@ -3,9 +3,10 @@
 //! Not every kernel has netem. So iptables sends the calls between nodes through `link`, in a network namespace that this
 //! program has to itself. The runs without a delay pass through it too, since its copies cost CPU.
 
+mod import;
 mod link;
 
-use std::{env, os::unix::process::CommandExt as _, process::Command, time::Duration};
+use std::{env, os::unix::process::CommandExt as _, path::Path, process::Command, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -40,15 +41,24 @@ pub(crate) fn enter_namespace() -> Result<()> {
 }
 
 pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
-    let directory = plan.workspace.directory()?;
-    let link = Link::start()?;
-    let cluster = Cluster::start_behind(&plan.workspace, directory.path(), &[], |port| {
+    let (link, mut figures) = (Link::start()?, Figures::default());
+    measure_rates(plan, &link, &mut figures)?;
+    import::measure(plan, &link, &mut figures)?;
+    Ok(figures.into())
+}
+
+fn start_cluster(plan: &Plan, link: &Link, directory: &Path) -> Result<Cluster> {
+    Cluster::start_behind(&plan.workspace, directory, &[], |port| {
         let (source, to) = (link::SOURCE, link.pass_to(port)?);
         let rule = format!("-p tcp --dport {port} ! -s {source} -j REDIRECT --to-ports {to}");
         run("iptables", &format!("-t nat -A OUTPUT {rule}"))
-    })?;
+    })
+}
+
+fn measure_rates(plan: &Plan, link: &Link, figures: &mut Figures) -> Result<()> {
+    let directory = plan.workspace.directory()?;
+    let cluster = start_cluster(plan, link, directory.path())?;
     let client = cluster.client(&plan.workspace);
-    let mut figures = Figures::default();
     for _ in 0..plan.repeat {
         for bytes in [MIB, 64 * KIB] {
             let (batch, in_flight) = (bytes.to_string(), (IN_FLIGHT_BYTES / bytes).to_string());
@@ -69,7 +79,7 @@ pub(super) fn measure(plan: &Plan) -> Result<Vec<Measure>> {
             }
         }
     }
-    Ok(figures.into())
+    Ok(())
 }
 
 fn run(program: &str, arguments: &str) -> Result<()> {
