@@ -70,7 +70,7 @@ def beside_second_cluster(rig: Rig) -> Measures:
         for title in SMALL_LOADS:
             runs = rig.in_turns(("kelda", "second"), functools.partial(turn, nodes, title))
             yield from beside(f"2. {title} during an import, {size}, p50", "ms", runs, 2, "p50")
-        yield from cells(f"2. the import beside {title}, {size}", "MB/s", runs, "megabytes")
+            yield from cells(f"2. the import beside {title}, {size}", "MB/s", runs, "megabytes")
 
 
 def slow_sync(rig: Rig) -> Measures:

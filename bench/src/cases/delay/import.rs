@@ -7,14 +7,12 @@ use anyhow::{Result, ensure};
 use super::{Link, start_cluster};
 use crate::{
     Plan,
-    client::{Client, Load},
+    client::{Client, Load, Partition},
     report::{Figures, Goal},
 };
 
 const ROUND_TRIP: Duration = Duration::from_millis(2);
-/// The import begins this much earlier than the small writes.
-const HEAD_START: Duration = Duration::from_secs(1);
-/// It lasts this much longer than their measured time, since they also connect and warm up.
+/// The import lasts this much longer than the measured time of the small writes, since they also connect and warm up.
 const OVERLAP: Duration = Duration::from_secs(4);
 
 type Small = fn(&Client<'_>, &str, Duration) -> Result<Load>;
@@ -53,7 +51,9 @@ fn p50_during_import(
     let options = ["--batch-bytes", "256KiB", "--in-flight", "32"];
     let load = thread::scope(|scope| {
         let import = scope.spawn(|| importer.load("bulk", plan.run + OVERLAP, &options));
-        thread::sleep(HEAD_START);
+        // Each look starts a process, so the loop needs no pause.
+        let has_records = |it: &Partition| it.end_offset > Some(0);
+        while !import.is_finished() && !importer.partitions("bulk")?.iter().any(has_records) {}
         let (load, has_lasted) = (small(client, "small", plan.run), !import.is_finished());
         import.join().expect("it does not panic")?;
         ensure!(has_lasted, "the import ended before the small writes");
