@@ -9,6 +9,7 @@ mod homes;
 mod locks;
 mod recover;
 mod salvage;
+mod schedules;
 mod snapshot;
 
 use std::{collections::HashMap, fmt::Debug, path::Path, process::Command};

@@ -13,6 +13,10 @@ pub enum ScheduleError {
     #[error("the limit of {limit} {what} is reached: delete some schedules first")]
     Limit { what: &'static str, limit: usize },
     #[error(
+        "it waits for transaction {id}, since a partition of its topic takes no records: see kelda cluster health"
+    )]
+    EarlierJobWaits { id: String },
+    #[error(
         "its creator {0} lacks produce on the topic, or has no valid token: grant that, or set the schedule again as another principal"
     )]
     CreatorDenied(Principal),
@@ -30,6 +34,7 @@ impl ScheduleError {
         match self {
             Self::Unknown { .. } => ErrorReason::UnknownSchedule,
             Self::Limit { .. } => ErrorReason::LimitReached,
+            Self::EarlierJobWaits { .. } => ErrorReason::NotReady,
             Self::CreatorDenied(_) | Self::CreatorRevoked { .. } => ErrorReason::PermissionDenied,
         }
     }
@@ -39,6 +44,7 @@ impl ScheduleError {
         match self {
             Self::Unknown { topic, name } => reply.with("topic", topic).with("schedule", name),
             Self::Limit { what, limit } => reply.with("limit", limit).with_quota(*what),
+            Self::EarlierJobWaits { .. } => reply,
             Self::CreatorDenied(principal) => reply.with("principal", principal),
             Self::CreatorRevoked { principal, .. } => reply.with("principal", principal),
         }

@@ -5,7 +5,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -15,7 +18,7 @@ use kelda_admission::{
     Client,
     auth::{Authenticator, Authorizer, Mode},
 };
-use kelda_machine::transaction::RowChange;
+use kelda_machine::transaction::{RowChange, format_id};
 use kelda_proto::{
     internal::v1::{
         SchedulesRequest, SchedulesResponse, TransactionPlan, home_request, home_response::Answer,
@@ -39,6 +42,7 @@ use super::{
 use crate::{
     Error, Quotas, Throttle, TransactionError, Transactions, Visibility,
     directory::lookup::TopicLookup,
+    error::ScheduleError,
     timing::POLL_INTERVAL,
     transactions::{Resident, Tenure},
 };
@@ -47,6 +51,8 @@ use crate::{
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
+/// A tick that waits longer for an earlier job says so in the schedule's failure.
+const QUIET_WAIT: Duration = Duration::from_secs(1);
 /// The topics of a home are spread over lanes, so that one without a leader holds up few others.
 const LANES: usize = 31;
 const TICKS_PER_LANE: usize = 16;
@@ -74,6 +80,8 @@ struct Tasks {
 struct Task {
     changed: Notify,
     failure: Mutex<String>,
+    /// Not known at first, and after a tick has failed.
+    is_last_job_visible: AtomicBool,
 }
 
 impl Default for Tasks {
@@ -227,8 +235,10 @@ impl Scheduler {
             }
             return Ok(SLEEP_MAX.min(Duration::from_millis(left_ms.cast_unsigned())));
         }
-        // The tick before may be decided, and not be in the topic yet.
-        tenure.wait_for_resumed(row.topic_id).await;
+        if !task.is_last_job_visible.load(Relaxed) {
+            self.wait_for_jobs(tenure, task, &key, &row.schedule.topic)
+                .await?;
+        }
         let tasks = tenure.state::<Tasks>();
         let _permit = tasks.lanes[row.topic_id as usize % LANES].acquire().await;
         let (schedule, now_ms) = (&mut row.schedule, tenure.now_ms());
@@ -242,9 +252,10 @@ impl Scheduler {
             .saturating_add(step.tick_ms.is_some().into());
         let advance = vec![RowChange::put(key, row.encode()).expecting(Some(value))];
         if let Some(tick_ms) = step.tick_ms {
-            tenure
-                .run(self.prepare(&row, tick_ms, now_ms).await?, advance)
-                .await?;
+            let plan = self.prepare(&row, tick_ms, now_ms).await?;
+            let outcome = tenure.run(plan, advance).await;
+            task.is_last_job_visible.store(outcome.is_ok(), Relaxed);
+            outcome?;
             task.failure.locked().clear();
             self.metrics.schedules().appended();
         } else {
@@ -254,6 +265,28 @@ impl Scheduler {
             self.metrics.schedules().skipped();
         }
         Ok(Duration::ZERO)
+    }
+
+    /// Waits for all transactions that could hold an earlier job of a schedule, so that the next one does not overtake it.
+    async fn wait_for_jobs(
+        &self,
+        tenure: &Tenure,
+        task: &Task,
+        key: &[u8],
+        topic: &str,
+    ) -> Result<(), Error> {
+        for id in tenure.lone_commits_to(topic) {
+            if timeout(QUIET_WAIT, tenure.ended(id)).await.is_err() {
+                self.note_failure(
+                    task,
+                    key,
+                    ScheduleError::EarlierJobWaits { id: format_id(id) }.into(),
+                );
+                tenure.ended(id).await?;
+                task.failure.locked().clear();
+            }
+        }
+        Ok(())
     }
 
     /// Checks a job as if the creator produced it now.

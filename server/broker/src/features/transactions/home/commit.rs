@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{FutureExt as _, future::join_all};
+use futures::future::join_all;
 use kelda_machine::{
     catalog::Catalog,
     protocol::FOURTH,
@@ -95,31 +95,7 @@ impl Tenure {
             appends: decision.appends,
             claim: decision.key.and_then(|key| self.try_claim(&key).ok()),
         };
-        let places = commit
-            .stages
-            .partitions
-            .iter()
-            .filter_map(|it| it.place.as_ref());
-        let topic_ids: Vec<_> = places.map(|it| it.topic_id).collect();
-        let visible = commit
-            .start(self, Vec::new())
-            .wait()
-            .map(drop)
-            .boxed()
-            .shared();
-        let mut resumed = self.resumed.locked();
-        for topic_id in topic_ids {
-            resumed.entry(topic_id).or_default().push(visible.clone());
-        }
-    }
-
-    /// Waits for the records that earlier tenures have committed to a topic, for as long as their callers would have.
-    pub(crate) async fn wait_for_resumed(&self, topic_id: u64) {
-        let Some(commits) = self.resumed.locked().get(&topic_id).cloned() else {
-            return;
-        };
-        join_all(commits).await;
-        self.resumed.locked().remove(&topic_id);
+        commit.start(self, Vec::new());
     }
 }
 

@@ -124,6 +124,18 @@ impl Tenure {
         self.is_held().then_some(()).ok_or(ASK_AGAIN)
     }
 
+    /// The transactions that may have committed, and write to nothing but one partition of this topic.
+    pub(crate) fn lone_commits_to(&self, topic: &str) -> Vec<TransactionId> {
+        let is_lone = |it: &TransactionSummary| {
+            it.partition_count == 1 && it.groups.is_empty() && it.topics == [topic]
+        };
+        let running = self.running.locked();
+        let found = running
+            .iter()
+            .filter(|(_, step, it)| *step != Step::Stage && is_lone(&it.summary));
+        found.map(|(id, ..)| id).collect()
+    }
+
     pub(super) fn list(&self, age_ms_min: i64, unchecked_count: i64) -> ListTransactionsResponse {
         let (now_ms, running) = (self.now_ms(), self.running.locked());
         let mut old: Vec<_> = running

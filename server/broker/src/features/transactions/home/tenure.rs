@@ -2,12 +2,11 @@
 
 use std::{
     any::Any,
-    collections::BTreeMap,
     ops::Deref,
     sync::{Arc, Mutex},
 };
 
-use futures::future::{BoxFuture, Shared};
+use futures::future::BoxFuture;
 use kelda_machine::transaction::{DECISIONS, Home, OUTCOMES, SHARES, Shares, Verdict};
 use kelda_proto::internal::v1::{TransactionIds, home_request::Call, home_response::Answer};
 use kelda_types::{PartitionNumber, lock::Locked as _};
@@ -33,8 +32,6 @@ pub(crate) struct Tenure {
     pub(super) running: Mutex<Home<Entry>>,
     /// When a transaction was last committing. The tenure before may have finished one just before this one began.
     pub(super) last_commit: Mutex<Instant>,
-    /// The transactions that earlier tenures have decided, by the ids of their topics.
-    pub(super) resumed: Mutex<BTreeMap<u64, Vec<Shared<BoxFuture<'static, ()>>>>>,
     pub(super) queue: Queue,
     pub(super) keys: KeyStore,
     pub(super) shares: Mutex<Shares>,
@@ -67,7 +64,6 @@ impl Tenure {
             host,
             running: Mutex::new(running),
             last_commit: Mutex::new(Instant::now()),
-            resumed: Mutex::default(),
             queue: Queue::default(),
             keys: KeyStore::new(),
             shares: Mutex::default(),
