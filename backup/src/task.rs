@@ -7,12 +7,12 @@ pub(crate) fn spawn<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> RemoteHandle<T> {
     let (task, handle) = work.remote_handle();
-    tokio::spawn(task);
+    tokio::spawn(task.boxed());
     handle
 }
 
 /// Runs `work` beside the thread that serves the connections.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    let ended = tokio::task::spawn_blocking(work).await;
+    let ended = kelda_task::spawn_blocking(work).await;
     ended.expect("the work does not panic, and the runtime outlives its tasks")
 }

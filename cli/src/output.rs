@@ -110,7 +110,7 @@ pub(crate) async fn closed_stdout() {
         }
     };
     // Where it cannot be found out, writing will.
-    if !matches!(tokio::task::spawn_blocking(wait).await, Ok(true)) {
+    if !matches!(kelda_task::spawn_blocking(wait).await, Ok(true)) {
         std::future::pending::<()>().await;
     }
 }

@@ -9,10 +9,8 @@ use http_body_util::BodyExt as _;
 use kelda_proto::v1::ErrorReason;
 use tokio::{
     sync::Semaphore,
-    task::spawn_blocking,
     time::{Instant, timeout_at},
 };
-use tokio_util::task::AbortOnDropHandle;
 use tonic::{Status, body::Body};
 
 use crate::{
@@ -62,7 +60,7 @@ impl Turns {
         };
         let turn = wait();
         // A task of its own: a response that nobody polls must not keep a turn.
-        let task = tokio::spawn(async move {
+        let task = kelda_task::spawn(async move {
             let turn = turn.await;
             let work = move || {
                 let _turn = turn;
@@ -70,7 +68,7 @@ impl Turns {
             };
             offload(bytes, work).await
         });
-        AbortOnDropHandle::new(task).await.map_err(internal)?
+        task.abort_on_drop().await.map_err(internal)?
     }
 }
 
@@ -194,7 +192,8 @@ pub async fn offload<T: Send + 'static>(
         let _turn = turn;
         work()
     };
-    AbortOnDropHandle::new(spawn_blocking(work))
+    kelda_task::spawn_blocking(work)
+        .abort_on_drop()
         .await
         .map_err(internal)?
 }

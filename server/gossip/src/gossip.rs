@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{StreamExt as _, future::BoxFuture, stream};
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
 use kelda_machine::catalog::validate_node_name;
 use kelda_telemetry::{Metrics, Plane, Traffic};
 use kelda_types::lock::Locked as _;
@@ -173,11 +173,11 @@ impl Gossip {
         let publish = publish::run(members.clone(), Arc::clone(&gate), metrics, pace, changes);
         let keys = encryption::follow(config.keys, members.clone(), known.clone());
         let tasks = vec![
-            tokio::spawn(intake.run(outlet)).abort_handle(),
-            tokio::spawn(seeds.run()).abort_handle(),
-            tokio::spawn(conflicts).abort_handle(),
-            tokio::spawn(keys).abort_handle(),
-            publisher.spawn(publish).abort_handle(),
+            tokio::spawn(intake.run(outlet).boxed()).abort_handle(),
+            tokio::spawn(seeds.run().boxed()).abort_handle(),
+            tokio::spawn(conflicts.boxed()).abort_handle(),
+            tokio::spawn(keys.boxed()).abort_handle(),
+            publisher.spawn(publish.boxed()).abort_handle(),
         ];
         Ok(Self {
             members,

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use futures::future::ready;
+use futures::{FutureExt as _, future::ready};
 use kelda_admission::{Caller, Cap, Caps, Client, LoadedKey};
 use kelda_broker::{Broker, Error, ProduceOptions, Reader, SchemaError};
 use kelda_consensus::{
@@ -421,16 +421,19 @@ impl PeerApi {
             answers,
         );
         let stopping = self.stopping.clone();
-        tokio::spawn(async move {
-            // Dropping the lane drops no message half-way: each is a task of its own.
-            tokio::select! {
-                () = lane => {}
-                // Without TLS, only the call knows its key, not the connection.
-                () = LoadedKey::retired(key.as_ref()) => {}
-                () = keys.closed_to_keyless(), if key.is_none() => {}
-                () = stopping.cancelled() => {}
+        tokio::spawn(
+            async move {
+                // Dropping the lane drops no message half-way: each is a task of its own.
+                tokio::select! {
+                    () = lane => {}
+                    // Without TLS, only the call knows its key, not the connection.
+                    () = LoadedKey::retired(key.as_ref()) => {}
+                    () = keys.closed_to_keyless(), if key.is_none() => {}
+                    () = stopping.cancelled() => {}
+                }
             }
-        });
+            .boxed(),
+        );
         let mut response = Response::new(ReceiverStream::new(stream));
         self.groups
             .peers()
@@ -471,15 +474,18 @@ async fn carry_out(
             running = cap_of(&caps, &message).admit(message.encoded_len()) => running,
         };
         let (groups, answers) = (groups.clone(), answers.clone());
-        tokio::spawn(async move {
-            let answer = groups.receive(from, message).await;
-            // Before the answer: a stream that is dead must not hold up the next one of its node.
-            drop(running);
-            groups.peers().count_sent();
-            // The other side may have gone, and asks again.
-            let _ = answers.send(Ok(answer)).await;
-            drop(permit);
-        });
+        tokio::spawn(
+            async move {
+                let answer = groups.receive(from, message).await;
+                // Before the answer: a stream that is dead must not hold up the next one of its node.
+                drop(running);
+                groups.peers().count_sent();
+                // The other side may have gone, and asks again.
+                let _ = answers.send(Ok(answer)).await;
+                drop(permit);
+            }
+            .boxed(),
+        );
     }
 }
 

@@ -23,7 +23,6 @@ use kelda_proto::{
     },
 };
 use kelda_types::lock::Locked as _;
-use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use super::{
@@ -132,7 +131,7 @@ impl Decoder {
         &self,
         work: impl FnOnce() -> Result<T, Status> + Send + 'static,
     ) -> BoxFuture<'static, Result<T, Status>> {
-        let task = AbortOnDropHandle::new(tokio::spawn(offload(Arc::clone(&self.room), work)));
+        let task = kelda_task::spawn(offload(Arc::clone(&self.room), work)).abort_on_drop();
         task.map(|done| done.unwrap_or_else(|_| Err(status(&Error::NotReady))))
             .boxed()
     }

@@ -23,10 +23,7 @@ use kelda_proto::v1::{
 };
 use kelda_telemetry::StreamTrace;
 use kelda_types::Amount;
-use tokio_util::{
-    sync::{CancellationToken, WaitForCancellationFutureOwned},
-    task::AbortOnDropHandle,
-};
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::Status;
 
 use super::{
@@ -354,7 +351,7 @@ async fn driven<T: Send + 'static>(
     if let Poll::Ready(done) = futures::poll!(&mut work) {
         return done;
     }
-    let done = AbortOnDropHandle::new(tokio::spawn(work)).await;
+    let done = kelda_task::spawn(work).abort_on_drop().await;
     done.map_err(|error| Error::Internal {
         detail: error.to_string(),
     })?

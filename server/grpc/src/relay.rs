@@ -10,6 +10,7 @@ use std::{
     thread::{self, ThreadId},
 };
 
+use futures::FutureExt as _;
 use kelda_types::lock::Locked as _;
 use tokio::sync::Notify;
 
@@ -34,7 +35,7 @@ impl Relay {
             due: Mutex::default(),
             filled: Notify::new(),
         });
-        tokio::spawn(Arc::clone(&relay).run());
+        tokio::spawn(Arc::clone(&relay).run().boxed());
         relay
     }
 

@@ -3,7 +3,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::{StreamExt as _, stream::BoxStream};
+use futures::{FutureExt as _, StreamExt as _, stream::BoxStream};
 use kelda_admission::Answer;
 use kelda_broker::{ClusterChanges, Error};
 use kelda_consensus::CatalogGroup;
@@ -45,21 +45,24 @@ pub(super) fn events(
     let catalog = catalog.view();
     let elements = catalog.nodes().count() + catalog.topic_count() + catalog.partition_count();
     let (sender, receiver) = mpsc::channel(1);
-    tokio::spawn(async move {
-        let telling = async {
-            wait_to_list(&answer, elements).await;
-            tell(changes, heartbeat, &sender, &answer).await;
-        };
-        // Watching changes nothing, so it may be dropped wherever it is.
-        tokio::select! {
-            () = telling => {}
-            () = sender.closed() => {}
-            () = stopping.cancelled() => {
-                // If the client has gone meanwhile, nobody needs to hear of it.
-                let _ = sender.send(Err(status(&Error::NotReady))).await;
+    tokio::spawn(
+        async move {
+            let telling = async {
+                wait_to_list(&answer, elements).await;
+                tell(changes, heartbeat, &sender, &answer).await;
+            };
+            // Watching changes nothing, so it may be dropped wherever it is.
+            tokio::select! {
+                () = telling => {}
+                () = sender.closed() => {}
+                () = stopping.cancelled() => {
+                    // If the client has gone meanwhile, nobody needs to hear of it.
+                    let _ = sender.send(Err(status(&Error::NotReady))).await;
+                }
             }
         }
-    });
+        .boxed(),
+    );
     Ok(ReceiverStream::new(receiver).boxed())
 }
 

@@ -307,7 +307,7 @@ impl Handle {
             return Err(Error::Closed);
         }
         self.shared.close();
-        let joined = tokio::task::spawn_blocking(move || guarded(|| self.join()));
+        let joined = kelda_task::spawn_blocking(move || guarded(|| self.join()));
         joined.await.unwrap_or(Err(Error::Closed))
     }
 }

@@ -418,7 +418,7 @@ impl RaftGroupStore {
             read()
         } else {
             // It fails only when the runtime shuts down.
-            let read = tokio::task::spawn_blocking(read);
+            let read = kelda_task::spawn_blocking(read);
             read.await.unwrap_or(Err(Error::Closed))
         };
         let shared = &self.handle.shared;

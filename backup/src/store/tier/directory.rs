@@ -6,8 +6,9 @@ use std::{
 
 use bytes::Bytes;
 use futures::{FutureExt as _, future::BoxFuture};
+use kelda_task::spawn_blocking;
 use kelda_tier::{Listed, Store, StoreError};
-use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
+use tokio::{sync::Semaphore, time::timeout};
 
 use super::{TIMEOUT, failed, files};
 use crate::store::sharing::Content;

@@ -61,7 +61,7 @@ impl Cluster {
             Self::Remove(command) => command.run(&client.await?, options).await,
             Self::Recover(command) => {
                 // It waits for storage with a runtime of its own, which cannot run inside this one.
-                let ran = tokio::task::spawn_blocking(|| command.run()).await;
+                let ran = kelda_task::spawn_blocking(|| command.run()).await;
                 ran.map_err(|error| Failure::failed(error.to_string()))?
             }
             Self::RecoverPartitions(command) => command.run(&client.await?, options).await,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use kelda_client::{Job, JobContext, Output, Verdict};
-use tokio::task::spawn_blocking;
+use kelda_task::spawn_blocking;
 
 use super::{
     Form,

@@ -6,7 +6,7 @@ use std::{
     sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
 };
 
-use tokio::task::spawn_blocking;
+use kelda_task::spawn_blocking;
 
 /// A command that has only ever exited so, for this many new records, is broken in a way that its text does not show.
 const FAILURES_MAX: u32 = 10;

@@ -47,7 +47,7 @@ const _: () = assert!(DECOMPRESSED_AT_ONCE * DECOMPRESSED_BYTES_MAX == 80 << 20)
 pub(super) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = kelda_task::spawn_blocking(work).await;
     done.map_err(|error| ended_early(&error))
 }
 
@@ -173,7 +173,7 @@ impl Decompression {
         if self.purpose != Purpose::Scans {
             return run_blocking(work).await;
         }
-        let done = SCAN_POOL.spawn_blocking(work).await;
+        let done = kelda_task::spawn_blocking_on(work, SCAN_POOL.handle()).await;
         done.map_err(|error| ended_early(&error))
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use tokio::{runtime::Handle, sync::Semaphore};
 
 use super::Error;
@@ -33,10 +34,7 @@ impl ChangeRunner {
         let permit = permit.map_err(|_| Error::Overloaded {
             limit: "changes of the cluster at a time",
         })?;
-        let carried_out = self.runtime.spawn(async move {
-            let _permit = permit;
-            change.await
-        });
+        let carried_out = kelda_task::spawn_on(change.inspect(|_| drop(permit)), &self.runtime);
         // It fails only with the runtime, which goes with the node.
         carried_out.await.unwrap_or(Err(Error::NotReady))
     }

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use kelda_storage::{EntryId, RaftGroupState, RaftGroupStore};
 use kelda_types::{LogIndex, NodeId};
 use openraft::{EntryPayload, RaftMetrics, ServerState};
@@ -109,15 +110,18 @@ impl Group {
         let (home, seat) = (home.clone(), Arc::clone(&self.seat));
         let founders = founders.to_vec();
         // Nobody can be elected before others have opened the group, and they may wait for this node to open another.
-        tokio::spawn(async move {
-            let me = seat.node();
-            for before in founders.iter().take_while(|founder| **founder != me) {
-                if was_founded_by(*before, &seat, &home).await {
-                    return;
+        tokio::spawn(
+            async move {
+                let me = seat.node();
+                for before in founders.iter().take_while(|founder| **founder != me) {
+                    if was_founded_by(*before, &seat, &home).await {
+                        return;
+                    }
                 }
+                found_in_turn(&home, &seat, &founders).await;
             }
-            found_in_turn(&home, &seat, &founders).await;
-        });
+            .boxed(),
+        );
     }
 }
 

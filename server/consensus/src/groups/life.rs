@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::join_all;
+use futures::{FutureExt as _, future::join_all};
 use kelda_proto::internal::v1::{RaftRequest, raft_request as request};
 use kelda_types::{CATALOG_GROUP, NodeId, RaftGroupId};
 use openraft::{
@@ -89,34 +89,37 @@ impl Group {
     pub(crate) fn supervise(&self, home: &Home) {
         let (id, home, life) = (self.id, home.clone(), Arc::clone(&self.life));
         let (mut server, all) = (self.raft.server_metrics(), self.raft.metrics());
-        tokio::spawn(async move {
-            let mut told = None;
-            // The sender goes with the core of the group, however that ends.
-            while server.changed().await.is_ok() {
-                // A follower's last contact changes with every entry.
-                let mut now = server.borrow_and_update().clone();
-                now.last_leader_contact = None;
-                if told.as_ref() != Some(&now) {
-                    told = Some(now);
-                    life.changed.notify_waiters();
-                    home.changes.send_replace(());
+        tokio::spawn(
+            async move {
+                let mut told = None;
+                // The sender goes with the core of the group, however that ends.
+                while server.changed().await.is_ok() {
+                    // A follower's last contact changes with every entry.
+                    let mut now = server.borrow_and_update().clone();
+                    now.last_leader_contact = None;
+                    if told.as_ref() != Some(&now) {
+                        told = Some(now);
+                        life.changed.notify_waiters();
+                        home.changes.send_replace(());
+                    }
                 }
+                // The boxes keep the task small while it waits.
+                let last = Box::new(all.borrow_watched().clone());
+                // Nobody has it any more, or somebody has stopped it.
+                let is_over = matches!(last.running_state, Err(Fatal::Stopped));
+                if is_over || life.stopped.load(Ordering::Acquire) {
+                    return;
+                }
+                life.ended.store(true, Ordering::Release);
+                home.inbox.remove(id);
+                let reason = last.running_state.as_ref().err().map(ToString::to_string);
+                let reason = reason.unwrap_or_else(|| "it panicked".to_owned());
+                tracing::error!(raft_group = %id, reason, "a Raft group ended unexpectedly");
+                home.ends.send_modify(|ends| *ends += 1);
+                Box::pin(release(&home, id, &last)).await;
             }
-            // The boxes keep the task small while it waits.
-            let last = Box::new(all.borrow_watched().clone());
-            // Nobody has it any more, or somebody has stopped it.
-            let is_over = matches!(last.running_state, Err(Fatal::Stopped));
-            if is_over || life.stopped.load(Ordering::Acquire) {
-                return;
-            }
-            life.ended.store(true, Ordering::Release);
-            home.inbox.remove(id);
-            let reason = last.running_state.as_ref().err().map(ToString::to_string);
-            let reason = reason.unwrap_or_else(|| "it panicked".to_owned());
-            tracing::error!(raft_group = %id, reason, "a Raft group ended unexpectedly");
-            home.ends.send_modify(|ends| *ends += 1);
-            Box::pin(release(&home, id, &last)).await;
-        });
+            .boxed(),
+        );
     }
 }
 

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::BoxFuture;
+use futures::{FutureExt as _, future::BoxFuture};
 use kelda_admission::{FIRST_RELEASE, REMOVED};
 use kelda_proto::internal::v1::{RaftRequest, raft_response};
 use kelda_types::NodeId;
@@ -80,7 +80,7 @@ impl LaneSender {
             said: false,
             failed_handshakes: 0,
         };
-        runtime.spawn(lane.run());
+        runtime.spawn(lane.run().boxed());
         let bytes = Arc::new(Semaphore::new(QUEUE_BYTES));
         Self { to, queue, bytes }
     }
@@ -288,7 +288,7 @@ impl Stream {
                 },
                 connection = &mut opened.successor => connection,
             };
-            tokio::spawn(opened.pending.drain());
+            tokio::spawn(opened.pending.drain().boxed());
             let Ok(successor) = self.open(connection).await else {
                 return ControlFlow::Continue(());
             };

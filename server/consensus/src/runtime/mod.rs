@@ -7,6 +7,7 @@ mod watch;
 
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use openraft::{
     OptionalSend,
     async_runtime::{
@@ -37,7 +38,7 @@ impl AsyncRuntime for Lean {
     where
         T: Future<Output: OptionalSend + 'static> + OptionalSend + 'static,
     {
-        Tokio::spawn(future)
+        Tokio::spawn(future.boxed())
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

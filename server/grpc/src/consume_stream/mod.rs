@@ -114,22 +114,25 @@ pub(super) async fn events(
     drop(finding);
     stream.plan.slow_down(stream.partitions.len());
     stream.expect_partitions();
-    tokio::spawn(async move {
-        let sender = stream.sender.clone();
-        // Reading changes nothing, so the stream may be dropped wherever it is.
-        let end = tokio::select! {
-            end = stream.run() => end.err(),
-            () = stopping.cancelled() => Some(Stopped::Failed(Error::NotReady)),
-            () = sender.closed() => None,
-        };
-        let end = match end {
-            Some(Stopped::Failed(error)) => status(&error),
-            Some(Stopped::Unread) => unread(),
-            Some(Stopped::Left) | None => return,
-        };
-        // If the client has gone meanwhile, nobody needs to hear of it.
-        let _ = sender.send(Err(end)).await;
-    });
+    tokio::spawn(
+        async move {
+            let sender = stream.sender.clone();
+            // Reading changes nothing, so the stream may be dropped wherever it is.
+            let end = tokio::select! {
+                end = stream.run() => end.err(),
+                () = stopping.cancelled() => Some(Stopped::Failed(Error::NotReady)),
+                () = sender.closed() => None,
+            };
+            let end = match end {
+                Some(Stopped::Failed(error)) => status(&error),
+                Some(Stopped::Unread) => unread(),
+                Some(Stopped::Left) | None => return,
+            };
+            // If the client has gone meanwhile, nobody needs to hear of it.
+            let _ = sender.send(Err(end)).await;
+        }
+        .boxed(),
+    );
     // The translation for the legacy port has to see the whole message.
     let first = move |pieces: Vec<Bytes>| match is_legacy && pieces.len() > 1 {
         true => pieces.concat().into(),

@@ -10,6 +10,7 @@ use std::{
 };
 
 use ::http::{Request, Response, Version};
+use futures::FutureExt as _;
 use kelda_admission::{
     Kind, Methods, PeerIdentity, PeerRates, Pool,
     front_end::{Host, MakeFrontEnd},
@@ -285,7 +286,7 @@ impl Server {
         let killed = kill_on_failure.disarm();
         Ok(Self {
             addresses,
-            acceptor: tokio::spawn(accept),
+            acceptor: tokio::spawn(accept.boxed()),
             workers,
             stopping,
             killed,

@@ -77,7 +77,7 @@ pub(super) fn responses(
             // If the client has gone, nobody needs to hear of it.
             Err(refusal) => _ = sender.try_send(Err(refusal)),
         }
-    });
+    }.boxed());
     ReceiverStream::new(receiver).boxed()
 }
 

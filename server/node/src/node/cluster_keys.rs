@@ -9,8 +9,9 @@ use std::{
     time::Duration,
 };
 
+use kelda_task::spawn_blocking;
 use kelda_tls::{Mode, peer::Key};
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::time::sleep;
 
 use crate::{
     config::{read_cluster_keys, secrets::POLL_INTERVAL},

@@ -42,7 +42,7 @@ pub(super) async fn begin(
         pulse.handle(),
     );
     // Among the groups, whose load it is to feel.
-    tasks.spawn(groups.clone().hold_elections());
+    tasks.spawn(groups.clone().hold_elections().boxed());
     tasks.spawn_on(groups.clone().watch_quiet().boxed(), background.handle());
     tasks
 }

@@ -2,6 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use kelda_proto::internal::v1::catalog_command::RegisterNode;
 use tokio::{runtime::Handle, sync::watch, time::sleep};
 use tokio_util::task::AbortOnDropHandle;
@@ -75,7 +76,7 @@ impl Gossip {
         let keys = gossip.keys.clone();
         let reloading = config.cluster_key_path().map(|file| {
             let reloading = cluster_keys::follow(file, keys.clone(), Arc::clone(metrics));
-            Arc::new(AbortOnDropHandle::new(publisher.spawn(reloading)))
+            Arc::new(AbortOnDropHandle::new(publisher.spawn(reloading.boxed())))
         });
         let started = Thread::start(
             gossip,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use kelda_proto::internal::v1::{
     CatalogCommand, CatalogNode, JoinRequest, JoinResponse,
     catalog_command::{Command, FoundCluster, RaiseProtocol, RegisterNode},
@@ -84,7 +85,7 @@ pub fn claim(config: &Config) -> Result<Option<Marker>, StartError> {
 /// taken it away, and a new one would give the data to another cluster.
 pub(super) async fn check_unclaimed(config: &Config, storage: &Storage) -> Result<(), StartError> {
     let storage = storage.clone();
-    let groups = tokio::task::spawn_blocking(move || storage.groups()).await;
+    let groups = kelda_task::spawn_blocking(move || storage.groups()).await;
     let groups = groups.map_err(|error| failed(&error))?;
     if groups
         .map_err(|error| failed(&error))?
@@ -340,7 +341,7 @@ pub(super) async fn enter(
         if let Err(error) = telling.await {
             tracing::error!(%error, "the cluster did not accept the current address of this node");
         }
-    });
+    }.boxed());
     Ok(())
 }
 

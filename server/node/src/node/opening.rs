@@ -69,7 +69,7 @@ async fn open(
         roll.compare_origin(storage.origin());
         Ok::<_, storage::OpenError>(storage)
     };
-    let opened = tokio::task::spawn_blocking(open).await;
+    let opened = kelda_task::spawn_blocking(open).await;
     opened
         .map_err(|error| StartError::Catalog(format!("opening the storage failed: {error}")))?
         .map_err(Into::into)

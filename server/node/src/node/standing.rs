@@ -280,7 +280,7 @@ impl Standing {
             return;
         }
         let reason = disowned.to_string();
-        let retired = tokio::task::spawn_blocking(move || storage::retire(&directory, &reason));
+        let retired = kelda_task::spawn_blocking(move || storage::retire(&directory, &reason));
         if let Ok(Err(error)) = retired.await {
             tracing::error!(%error, "cannot mark this data directory as unusable: do not start a node on it again");
         }

@@ -26,7 +26,7 @@ pub(super) const STEP: Step = Step {
 
 async fn build(job: Job) -> Result<(), OpenError> {
     let path = job.dir.clone();
-    let checked = tokio::task::spawn_blocking(move || check(&job)).await;
+    let checked = kelda_task::spawn_blocking(move || check(&job)).await;
     checked.map_err(|error| OpenError::Upgrade {
         path,
         found: FORMAT,

@@ -17,7 +17,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::BoxFuture;
+use futures::{FutureExt as _, future::BoxFuture};
 use kelda_consensus::{Group, PartitionGroup, PartitionView, ProposeError};
 use kelda_proto::internal::v1::{PartitionCommand, partition_command};
 use kelda_storage::{self as storage, Damage};
@@ -245,7 +245,7 @@ impl Log {
             if let Err(error) = log.raft_group.purge().await && *log.stopped.borrow() == Stopped::No {
                 tracing::warn!(topic = log.topic, partition = log.number.0, %error, "cannot delete old records yet");
             }
-        });
+        }.boxed());
     }
 
     /// Starts a purge if the log has changed since the last one. Returns whether none is needed.

@@ -6,6 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use tokio::{runtime::Handle, sync::Semaphore, time::timeout};
 
 use crate::timing::ROUTE_TIMEOUT;
@@ -75,14 +76,17 @@ impl Pace<'_> {
             return;
         };
         let permits = Arc::clone(permits);
-        runtime.spawn(async move {
-            let permit = timeout(WAIT_MAX, permits.acquire()).await;
-            let mut task = Box::pin(make());
-            if timeout(hold_max, &mut task).await.is_err() {
-                drop(permit);
-                task.await;
+        runtime.spawn(
+            async move {
+                let permit = timeout(WAIT_MAX, permits.acquire()).await;
+                let mut task = Box::pin(make());
+                if timeout(hold_max, &mut task).await.is_err() {
+                    drop(permit);
+                    task.await;
+                }
             }
-        });
+            .boxed(),
+        );
     }
 }
 

@@ -15,7 +15,6 @@ use kelda_schema::Schema;
 use kelda_types::lock::Locked as _;
 use kelda_validate::Validator;
 use tokio::sync::Semaphore;
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::{Error, SchemaError, blocking::run_blocking};
 
@@ -78,7 +77,7 @@ impl SchemaCache {
         }
         let (cache, set) = (self.clone(), newest.descriptor_set.clone());
         // A stream that nobody polls would keep a permit that it is handed, so a task waits for it.
-        let compiling = AbortOnDropHandle::new(tokio::spawn(cache.compile(key, set)));
+        let compiling = kelda_task::spawn(cache.compile(key, set)).abort_on_drop();
         compiling.await.unwrap_or(Err(Error::NotReady)).map(Some)
     }
 

@@ -142,7 +142,7 @@ impl Turn<'_> {
             // The next round repeats it, and logs a failure.
             let _ = timeout(
                 PURGE_TIMEOUT,
-                runtime.spawn(async move { raft_group.purge().await }),
+                kelda_task::spawn_on(async move { raft_group.purge().await }, runtime),
             )
             .await;
         }

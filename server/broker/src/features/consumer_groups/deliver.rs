@@ -69,7 +69,7 @@ impl Drop for Cancelled<'_> {
             self.0
                 .gateway
                 .runtime
-                .spawn(async move { caller.give_back(release).await });
+                .spawn(async move { caller.give_back(release).await }.boxed());
         }
     }
 }

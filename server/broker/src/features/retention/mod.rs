@@ -233,7 +233,7 @@ fn check_catalog(catalog: &CatalogGroup, purge: &mut JoinSet<()>) -> bool {
             if let Err(error) = catalog.purge().await {
                 tracing::warn!(target: LOG_TARGET, %error, "cannot delete the old log of the catalog yet");
             }
-        });
+        }.boxed());
     }
     purge.is_empty()
 }

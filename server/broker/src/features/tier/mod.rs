@@ -398,14 +398,10 @@ impl Tier {
         T: Send + 'static,
         F: Future<Output = Result<T, StoreError>> + Send + 'static,
     {
-        let mut task = JoinSet::new();
-        if let Some(config) = &self.config {
-            task.spawn_on(work(Arc::clone(&config.store)), &config.runtime);
-        }
-        match task.join_next().await {
-            Some(Ok(result)) => result,
-            _ => Err(StoreError::Failed("the store is closed".to_owned())),
-        }
+        let closed = || StoreError::Failed("the store is closed".to_owned());
+        let config = self.config.as_ref().ok_or_else(closed)?;
+        let task = kelda_task::spawn_on(work(Arc::clone(&config.store)), &config.runtime);
+        task.abort_on_drop().await.map_err(|_| closed())?
     }
 
     /// Returns whether this node has applied the command. Otherwise it may still take effect.

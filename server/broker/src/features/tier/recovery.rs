@@ -26,7 +26,6 @@ use kelda_tier::{
 };
 use kelda_types::{PartitionNumber, RaftGroupId, lock::Locked as _};
 use tokio::{sync::Semaphore, time::timeout};
-use tokio_util::task::AbortOnDropHandle;
 
 use super::{Tier, marker_name};
 
@@ -35,7 +34,7 @@ const OPEN_WAIT: Duration = Duration::from_millis(300);
 /// Each search has a segment in memory.
 const SEARCHES_AT_ONCE: usize = 4;
 
-type Search = AbortOnDropHandle<Result<Uploaded, StoreError>>;
+type Search = kelda_task::Task<Result<Uploaded, StoreError>>;
 
 pub(super) struct Searches {
     /// Those that have outlasted an attempt to open their partition, by its Raft group and count of recoveries.
@@ -86,7 +85,7 @@ impl Tier {
         let mut search = running.unwrap_or_else(|| {
             let survivor = due.survivor.clone().map(Box::new);
             let searching = site.search(survivor, Arc::clone(&self.searches.turns));
-            AbortOnDropHandle::new(config.runtime.spawn(searching))
+            kelda_task::spawn_on(searching, &config.runtime).abort_on_drop()
         });
         let detail = match timeout(OPEN_WAIT, &mut search).await {
             Ok(Ok(Ok(uploaded))) => return raft_groups.recover_from_tier(due, uploaded).await,

@@ -7,6 +7,7 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use kelda_consensus::Groups;
 use kelda_machine::{
     partition::{
@@ -148,7 +149,7 @@ impl Sweeper {
                 .clone()
                 .sweep_late(Arc::clone(log), progress.swept_before_late);
             progress.late = JoinSet::new();
-            progress.late.spawn(sweeping);
+            progress.late.spawn(sweeping.boxed());
         }
         if !progress.leads {
             return true;

@@ -129,7 +129,7 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
     // It fails only when the runtime shuts down.
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = kelda_task::spawn_blocking(work).await;
     done.unwrap_or(Err(Error::Closed))
 }
 

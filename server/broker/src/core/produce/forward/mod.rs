@@ -10,6 +10,7 @@ use std::{
     sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
+use futures::FutureExt as _;
 use kelda_consensus::{Groups, ProposeError, peers::CallError};
 use kelda_machine::{catalog::Topic, partition::Rejection};
 use kelda_proto::{
@@ -269,11 +270,14 @@ impl Fallback for Forwarder {
         queues.insert(key.clone(), batches.collect());
         drop(queues);
         let (forwarder, key) = (Arc::clone(self), key.clone());
-        self.runtime.spawn(async move {
-            // A leader that cannot hand over keeps its lead and refuses all the same.
-            sleep(POLL_INTERVAL).await;
-            forwarder.forward_queue(key).await;
-        });
+        self.runtime.spawn(
+            async move {
+                // A leader that cannot hand over keeps its lead and refuses all the same.
+                sleep(POLL_INTERVAL).await;
+                forwarder.forward_queue(key).await;
+            }
+            .boxed(),
+        );
     }
 }
 

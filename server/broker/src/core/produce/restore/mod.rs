@@ -192,7 +192,7 @@ impl Admitted<'_> {
                 carries.chain(appends).collect(),
                 Arc::clone(&self.permit),
             );
-            tokio::spawn(committing)
+            kelda_task::spawn(committing)
                 .await
                 .map_err(|_| Error::NotReady)??;
         }

@@ -38,6 +38,7 @@ use std::{
 };
 
 use context::CoordinatorContext;
+use futures::FutureExt as _;
 use history::GroupHistories;
 use kelda_consensus::TableGroup;
 use kelda_machine::consumer_group::{Refusal, summary};
@@ -92,7 +93,7 @@ impl Coordinator {
     ) -> Self {
         let (tenures, tenure) = watch::channel(None);
         let begin = |leadership| Ok(Tenure::begin(leadership));
-        runtime.spawn(tenure::keep((table, node), stopped, tenures, begin));
+        runtime.spawn(tenure::keep((table, node), stopped, tenures, begin).boxed());
         Self { tenure }
     }
 
@@ -144,7 +145,7 @@ impl Tenure {
         all.insert(name.to_owned(), Arc::clone(&running));
         drop(all);
         self.drivers.spawn_on(
-            driver::drive(Arc::clone(self), Arc::clone(&running)),
+            driver::drive(Arc::clone(self), Arc::clone(&running)).boxed(),
             // There a commit wakes no thread but the writer.
             self.table.group().runtime(),
         );

@@ -162,7 +162,7 @@ fn is_same(one: &Slot, other: &Slot) -> bool {
 /// What is stored, before anything is opened.
 async fn stored(storage: &Storage) -> Vec<RaftGroupId> {
     let storage = storage.clone();
-    match tokio::task::spawn_blocking(move || storage.groups()).await {
+    match kelda_task::spawn_blocking(move || storage.groups()).await {
         Ok(Ok(raft_groups)) => raft_groups,
         Ok(Err(error)) => {
             tracing::error!(%error, "cannot search for data of deleted partitions");
@@ -353,7 +353,7 @@ impl Reconciler {
 
     fn delete(&mut self, gone: Vec<(RaftGroupId, Option<Arc<Partition>>)>) {
         if !gone.is_empty() {
-            self.chores.spawn(self.opener.clone().delete(gone));
+            self.chores.spawn(self.opener.clone().delete(gone).boxed());
         }
     }
 
@@ -391,7 +391,7 @@ impl Reconciler {
                 && self.leaving_raft_groups.insert(raft_group)
             {
                 let leaving = self.opener.clone().leave(closed.clone(), slot.clone());
-                self.leaving.spawn(leaving);
+                self.leaving.spawn(leaving.boxed());
             }
         }
     }

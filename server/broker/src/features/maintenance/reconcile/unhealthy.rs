@@ -3,6 +3,7 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use kelda_storage::Damage;
 use kelda_types::{PartitionNumber, RaftGroupId};
 use tokio::time::Instant;
@@ -120,7 +121,7 @@ impl Reconciler {
             }
             if raft_group.may_lead() {
                 self.chores
-                    .spawn(async move { raft_group.hand_over(HAND_OVER_TIMEOUT).await });
+                    .spawn(async move { raft_group.hand_over(HAND_OVER_TIMEOUT).await }.boxed());
             }
         }
         let damaged: HashSet<RaftGroupId> =
@@ -145,7 +146,8 @@ impl Reconciler {
                     number,
                     raft_group,
                 };
-                self.leaving.spawn(close(closed, Arc::clone(partition)));
+                self.leaving
+                    .spawn(close(closed, Arc::clone(partition)).boxed());
             }
         }
     }
@@ -188,7 +190,8 @@ impl Reconciler {
         self.heal_turns.insert(next.raft_group, now);
         if self.leaving_raft_groups.insert(next.raft_group) {
             self.healing.insert(next.raft_group, next.clone());
-            self.leaving.spawn(self.opener.clone().heal(next, slot));
+            self.leaving
+                .spawn(self.opener.clone().heal(next, slot).boxed());
         }
     }
 }

@@ -172,6 +172,6 @@ async fn on_own_thread(
     let Ok(thread) = Thread::start("scrub") else {
         return pass.await;
     };
-    let ended = thread.handle().spawn(pass).await;
+    let ended = kelda_task::spawn_on(pass, thread.handle()).await;
     ended.unwrap_or(Err(StorageEnded))
 }

@@ -244,7 +244,7 @@ impl Uploader {
             if let Some(error) = error.filter(|_| is_news) {
                 tracing::warn!(topic = log.topic, partition = log.number.0, %error, "records of a tiered topic must stay on the disk for now: run kelda doctor");
             }
-        });
+        }.boxed());
         Duration::ZERO
     }
 }

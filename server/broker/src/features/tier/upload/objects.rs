@@ -10,7 +10,6 @@ use kelda_proto::internal::v1::{
 use kelda_tier::{Damage, Store, StoreError, names, page};
 use kelda_types::Offset;
 use tokio::{runtime::Handle, task::JoinError};
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::{Error, log::Log};
 
@@ -46,7 +45,7 @@ pub(super) enum Failure {
 }
 
 /// Work on the thread of the store.
-pub(super) type Task<T> = AbortOnDropHandle<Result<T, Failure>>;
+pub(super) type Task<T> = kelda_task::Task<Result<T, Failure>>;
 
 /// The folder of a partition, in a store whose marker this node has seen.
 #[derive(Clone)]
@@ -86,7 +85,7 @@ impl Folder {
         F: Future<Output = Result<T, Failure>> + Send + 'static,
     {
         let runtime = self.runtime.clone();
-        AbortOnDropHandle::new(runtime.spawn(work(self)))
+        kelda_task::spawn_on(work(self), &runtime).abort_on_drop()
     }
 
     pub(super) async fn put(self, object: TierObject, bytes: Bytes) -> Result<(), Failure> {

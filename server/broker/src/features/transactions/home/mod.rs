@@ -17,7 +17,7 @@ mod torn;
 
 use std::sync::{Arc, OnceLock};
 
-use futures::future::BoxFuture;
+use futures::{FutureExt as _, future::BoxFuture};
 use kelda_consensus::TableGroup;
 use kelda_proto::{
     TRANSACTIONS_TOPIC,
@@ -94,7 +94,7 @@ impl Replica {
         let (number, replica) = (self.number, (self.table.clone(), host.node));
         let begin = move |leadership| Tenure::load(Arc::clone(&host), number, leadership);
         let keeping = crate::tenure::keep(replica, self.stopped.clone(), tenures, begin);
-        self.table.group().runtime().spawn(keeping);
+        self.table.group().runtime().spawn(keeping.boxed());
         tenure
     }
 }

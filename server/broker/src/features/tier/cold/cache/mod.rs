@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::BoxFuture;
+use futures::{FutureExt as _, future::BoxFuture};
 use kelda_machine::consumer_group::PartitionId;
 use kelda_storage::Damage;
 use kelda_types::lock::Locked as _;
@@ -263,10 +263,13 @@ impl<V: Value> Cache<V> {
         let has_sweeper = std::mem::replace(&mut state.has_sweeper, true);
         drop(state);
         if !has_sweeper {
-            self.runtime.spawn(Arc::clone(self).sweep());
+            self.runtime.spawn(Arc::clone(self).sweep().boxed());
         }
-        self.runtime
-            .spawn(Arc::clone(self).fill(want, load(), hurry, done.clone()));
+        self.runtime.spawn(
+            Arc::clone(self)
+                .fill(want, load(), hurry, done.clone())
+                .boxed(),
+        );
         Err(Miss::Loading(done))
     }
 
