@@ -119,6 +119,14 @@ fn main() -> Result<(), Box<dyn Error>> {
         .extern_path(".kelda.v1.Header", "crate::v1::Header")
         .extern_path(".google.rpc", "::tonic_types::pb")
         .compile_fds(descriptors)?;
+    // See proto/codec/untyped.rs.
+    for package in ["kelda.v1.rs", "kelda.internal.v1.rs"] {
+        let code = fs::read_to_string(out.join(package))?.replace(
+            "self.inner.unary(req, path, codec)",
+            "codec.unary(&mut self.inner, req, path)",
+        );
+        fs::write(out.join(package), code)?;
+    }
     Ok(())
 }
 

@@ -3,6 +3,9 @@
 //! An empty record takes 2 bytes encoded and some hundred decoded, so a request within the size limit could take a
 //! gigabyte. [`Guard`] counts what a message holds on the wire and refuses it first.
 
+#[doc(hidden)]
+pub mod untyped;
+
 use std::marker::PhantomData;
 
 use prost::{Message, bytes::Buf};

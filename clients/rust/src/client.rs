@@ -1,6 +1,7 @@
 //! The client: connections, configured stubs, and calls that are repeated.
 
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -325,13 +326,22 @@ impl Client {
             tokio::time::sleep(pause).await;
             if error.blames_server() {
                 // If none answers, the attempt on the old connections says so, and counts.
-                let replaced = timeout_at(deadline, self.replace(pool.generation)).await;
-                pool = replaced.ok().and_then(Result::ok).unwrap_or(pool);
+                pool = self.replace_by(deadline, &pool).await.unwrap_or(pool);
             }
             if !matches!(error, Error::Timeout { .. }) {
                 said = Some(error);
             }
         }
+    }
+
+    /// Boxed, as it is seldom needed, and large for every call to carry along.
+    fn replace_by(
+        &self,
+        deadline: Instant,
+        pool: &Pool,
+    ) -> Pin<Box<dyn Future<Output = Option<Arc<Pool>>> + Send + '_>> {
+        let replacing = timeout_at(deadline, self.replace(pool.generation));
+        Box::pin(async { replacing.await.ok()?.ok() })
     }
 
     /// Waits until it turns out that the server of `pool`, which owes an answer, cannot serve while another one can. For
@@ -380,20 +390,22 @@ impl Client {
         answer: impl Future<Output = Result<Response<T>, Status>>,
         deadline: Instant,
     ) -> Result<T, Error> {
+        tokio::select! {
+            biased;
+            answer = answer => Ok(answer?.into_inner()),
+            error = self.give_up(pool, deadline) => Err(error),
+        }
+    }
+
+    /// Waits until an attempt should end without its answer.
+    async fn give_up(&self, pool: &Pool, deadline: Instant) -> Error {
         let after = self.options.request_timeout;
-        let answer = async {
-            tokio::select! {
-                answer = answer => answer.map_err(Error::from),
-                error = self.outdone(pool) => Err(error),
-            }
-        };
-        let within = timeout_at(deadline, timeout(after, answer));
-        match within.await {
-            Ok(Ok(answer)) => Ok(answer?.into_inner()),
-            Ok(Err(_)) => Err(Error::Timeout { after }),
-            Err(_) => Err(Error::Timeout {
+        match timeout_at(deadline, timeout(after, self.outdone(pool))).await {
+            Ok(Ok(error)) => error,
+            Ok(Err(_)) => Error::Timeout { after },
+            Err(_) => Error::Timeout {
                 after: self.options.call_timeout,
-            }),
+            },
         }
     }
 }

@@ -1,12 +1,11 @@
 //! tonic's part of a call, without the types of its messages. The generated servers would compile it once for each method.
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use futures::{future::BoxFuture, stream::BoxStream};
 use kelda_proto::codec::Guard;
-use prost::Message;
+pub(super) use kelda_proto::codec::untyped::{Outgoing, Untyped};
 use tonic::{
     Request, Status,
-    codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
     server::{Grpc, ServerStreamingService, UnaryService},
 };
 
@@ -15,12 +14,6 @@ use super::{
     methods::{Answered, Answering},
     status::not_decoded,
 };
-
-/// The codec: it leaves requests encoded.
-pub(super) struct Untyped;
-
-/// A response, which is encoded when its turn comes.
-pub(super) struct Outgoing(pub(super) Box<dyn FnOnce(&mut EncodeBuf<'_>) + Send>);
 
 pub(super) type Responses = BoxStream<'static, Result<Outgoing, Status>>;
 pub(super) type Handling<R> = BoxFuture<'static, Answered<R>>;
@@ -58,12 +51,6 @@ pub(super) fn decode<M: Guard>(request: Request<Bytes>) -> Result<Request<M>, St
     }
 }
 
-impl Outgoing {
-    pub(super) fn new(message: impl Message + 'static) -> Self {
-        Self(Box::new(move |buffer| message.encode_raw(buffer)))
-    }
-}
-
 impl UnaryService<Bytes> for Unary {
     type Response = Outgoing;
     type Future = Handling<Outgoing>;
@@ -80,40 +67,5 @@ impl ServerStreamingService<Bytes> for Streaming {
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
         self.0.take().expect("tonic calls it once")(request)
-    }
-}
-
-impl Codec for Untyped {
-    type Encode = Outgoing;
-    type Decode = Bytes;
-    type Encoder = Self;
-    type Decoder = Self;
-
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl Encoder for Untyped {
-    type Item = Outgoing;
-    type Error = Status;
-
-    fn encode(&mut self, item: Outgoing, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        item.0(buffer);
-        Ok(())
-    }
-}
-
-impl Decoder for Untyped {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        // A slice of the received buffer: no copy.
-        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
     }
 }
