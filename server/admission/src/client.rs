@@ -12,6 +12,7 @@ use std::{
     thread::available_parallelism,
 };
 
+use futures::FutureExt as _;
 use http::Extensions;
 use kelda_types::quota::site;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -168,17 +169,17 @@ impl Client {
 
     /// Waits for a turn.
     pub async fn turn(&self) -> Turn {
-        self.turn_of(|it| &it.records).await
+        self.turn_of(|it| &it.records).boxed().await
     }
 
     /// Waits for a turn to apply a filter. Scans have a low priority, so other work must not wait for their turns.
     pub async fn scan_turn(&self) -> Turn {
-        self.turn_of(|it| &it.scans).await
+        self.turn_of(|it| &it.scans).boxed().await
     }
 
     /// Waits for its only turn to compile or compare schemas. That can take seconds, so other work must not wait for it.
     pub async fn schema_turn(&self) -> Turn {
-        self.turn_of(|it| &it.schemas).await
+        self.turn_of(|it| &it.schemas).boxed().await
     }
 
     async fn turn_of(&self, kind: fn(&Turns) -> &Arc<Semaphore>) -> Turn {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use kelda_types::{LogIndex, Offset, OffsetRow, RaftGroupId};
 
 use super::backend::Read;
@@ -59,7 +60,7 @@ impl RaftGroupStore {
     async fn wait_until_durable(&self) -> Result<(), Error> {
         self.check()?;
         if !self.group.with(|tail| tail.is_durable()) {
-            self.handle.flush().await?;
+            self.handle.flush().boxed().await?;
         }
         Ok(())
     }

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt as _;
 use http::Extensions;
 use kelda_types::{
     access::{Identity, Operation, Principal, Resource},
@@ -67,7 +68,9 @@ impl Authorizer {
         };
         if let Err(denied) = call.acquire(operation, resource) {
             // Boxed, so that it does not make every call larger.
-            Box::pin(reconsider(call, denied, operation, resource)).await?;
+            reconsider(call, denied, operation, resource)
+                .boxed()
+                .await?;
         }
         call.was_allowed.store(true, Relaxed);
         Ok(())

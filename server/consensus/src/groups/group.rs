@@ -4,6 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use kelda_machine::catalog::Rejection;
 use kelda_proto::internal::v1::{PartitionCommand, RecentAppend, SessionStamp};
 use kelda_storage::{self as storage, Applied, Part, RaftGroupState, RaftGroupStore};
@@ -238,7 +239,9 @@ impl Group {
         founding::write_first_entry(home.peers.node(), founders, &store, &mut state).await?;
         let reader = reader(&machine);
         let machine = Box::new(machine);
-        let group = Self::start(home, store, &state, machine, &applied, founders).await?;
+        let group = Self::start(home, store, &state, machine, &applied, founders)
+            .boxed()
+            .await?;
         Ok((group, reader))
     }
 

@@ -116,7 +116,7 @@ impl Group {
                 let reason = reason.unwrap_or_else(|| "it panicked".to_owned());
                 tracing::error!(raft_group = %id, reason, "a Raft group ended unexpectedly");
                 home.ends.send_modify(|ends| *ends += 1);
-                Box::pin(release(&home, id, &last)).await;
+                release(&home, id, &last).boxed().await;
             }
             .boxed(),
         );

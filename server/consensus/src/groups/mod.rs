@@ -21,6 +21,7 @@ use std::{
 };
 
 use founding::FOUNDED_AT_ONCE;
+use futures::FutureExt as _;
 use kelda_proto::internal::v1::{RaftRequest, RaftResponse};
 use kelda_storage::{self as storage, Storage};
 use kelda_types::{CATALOG_GROUP, NodeId, RaftGroupId};
@@ -189,7 +190,7 @@ impl Groups {
     ) -> Result<(Group, R), OpenError> {
         if let Some((placed, content)) = self.recovered(id) {
             // Boxed, so that it does not make the opening of every group larger.
-            Box::pin(self.carry_out_recovery(&placed, content, 0)).await?;
+            self.carry_out_recovery(&placed, content, 0).boxed().await?;
         }
         // All of a simulation is one runtime, and its seed belongs to the task.
         if cfg!(feature = "simulation") {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use kelda_machine::partition::Partition;
 use kelda_proto::internal::v1::{PartitionCommand, partition_command::Command};
 use kelda_storage::{BatchRead, Error};
@@ -33,7 +34,7 @@ impl PartitionGroup {
         let batches = self.store().read_batches(from, to, bytes_max).await?;
         match batches.iter().any(|it| it.part.bytes.is_empty()) {
             // Boxed, so that it does not make every read larger.
-            true => Box::pin(self.follow_pointers(batches, bytes_max)).await,
+            true => self.follow_pointers(batches, bytes_max).boxed().await,
             false => Ok(batches),
         }
     }

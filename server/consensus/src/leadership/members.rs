@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{Stream, future::join_all, stream};
+use futures::{FutureExt as _, Stream, future::join_all, stream};
 use kelda_types::{LogIndex, NodeId};
 use openraft::{
     ChangeMembers, Instant as _, ServerState, alias::InstantOf, async_runtime::WatchReceiver,
@@ -135,9 +135,10 @@ impl Group {
         if self.leads() {
             return true;
         }
-        if !self.may_lead() {
-            return false;
-        }
+        self.may_lead() && self.ask_quorum().boxed().await
+    }
+
+    async fn ask_quorum(&self) -> bool {
         let (mut data, asked) = (self.raft.data_metrics(), RaftInstant::now());
         // A response that is too late for a lease still shows that nobody else led when this was called (Raft's ReadIndex).
         let is_confirmed = || {

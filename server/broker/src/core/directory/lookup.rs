@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::BoxFuture;
+use futures::{FutureExt as _, future::BoxFuture};
 use kelda_consensus::{CatalogGroup, CatalogView, Groups};
 use kelda_machine::topic_config::Effective;
 use kelda_proto::{GROUPS_TOPIC, v1::ErrorReason};
@@ -181,9 +181,9 @@ impl TopicLookup {
         match (&found, id) {
             // Another node may have told the client of a topic that this one has not heard of yet.
             (Err(Error::NotReady | Error::UnknownTopic { .. }), Some(_)) => {
-                self.catch_up_soon().await?;
+                self.catch_up_soon().boxed().await?;
             }
-            (Ok(topic), _) if topic.topic.unopened => self.opened(name).await,
+            (Ok(topic), _) if topic.topic.unopened => self.opened(name).boxed().await,
             _ => return found,
         }
         let directory = self.directory();

@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Instant};
 
+use futures::FutureExt as _;
 use kelda_admission::Client;
 use kelda_machine::protocol::THIRD;
 use kelda_proto::{
@@ -101,7 +102,9 @@ impl Producer {
         let now_ms = || self.raft_groups.peers().clocks().now_ms();
         let mut checker = None;
         if topic.topic.current_schema().is_some() {
-            checker = Box::pin(Checker::new(self.lookup.schemas(), &topic.topic, now_ms())).await?;
+            checker = Checker::new(self.lookup.schemas(), &topic.topic, now_ms())
+                .boxed()
+                .await?;
         }
         let _waiter = checker.as_ref().map(|it| it.abandoned.waiter());
         let contexts = Contexts::new(&self.metrics, Origin::Client);

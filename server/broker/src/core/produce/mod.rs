@@ -30,6 +30,7 @@ use std::{sync::Arc, time::Instant};
 use backlog::BacklogGate;
 use capacity::Capacity;
 use forward::Forwarder;
+use futures::FutureExt as _;
 use kelda_admission::Client;
 use kelda_consensus::Groups;
 use kelda_machine::protocol::{SECOND, THIRD};
@@ -363,7 +364,10 @@ impl Producer {
             let filled = targets.iter().filter(|(_, batch)| !batch.is_claim());
             let here = filled.filter_map(|(it, _)| it.here()).collect();
             let is_held = topic.topic.is_held();
-            Box::pin(self.backlog.admit(here, limit, is_held, session)).await?;
+            self.backlog
+                .admit(here, limit, is_held, session)
+                .boxed()
+                .await?;
         }
         if topic.config.key_index {
             self.check_index_budget(targets).await?;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::FutureExt as _;
 use kelda_admission::Client;
 use kelda_proto::{
     internal::v1::{
@@ -120,7 +121,7 @@ impl Producer {
                 .into_iter()
                 .try_for_each(|it| shares.add(&topic, item, it))
         };
-        let shared = Box::pin(sharing).await;
+        let shared = sharing.boxed().await;
         shared.map_err(|error| as_in_append(error).in_item(format!("appends[{item}]")))
     }
 

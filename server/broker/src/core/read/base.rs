@@ -1,5 +1,6 @@
 //! Reads the base of a compacted partition (ADR 0056). The next base may replace it during any read.
 
+use futures::FutureExt as _;
 use kelda_consensus::PartitionView;
 use kelda_machine::compaction::Source;
 use kelda_proto::internal::v1::{CarryRow, ReadResponse};
@@ -134,7 +135,7 @@ impl LocalReader {
         let batches = match self.attempt(from, Offset(u64::MAX), bytes_max).await? {
             Attempt::Read(batches) => batches,
             Attempt::Lost(offsets) => return Ok(vec![Source::Lost(offsets)]),
-            Attempt::Failed(_) => Box::pin(self.read_at_damage(from)).await?,
+            Attempt::Failed(_) => self.read_at_damage(from).boxed().await?,
         };
         Ok(batches.iter().map(ReadBatch::source).collect())
     }

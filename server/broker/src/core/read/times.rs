@@ -189,7 +189,7 @@ impl LocalReader {
         if let Some((time_ms, _)) = self.estimate_cold(from.max(log_start)) {
             return Ok(Some(time_ms));
         }
-        if let Some(time_ms) = Box::pin(self.log.carried_time_ms(from.max(log_start))).await {
+        if let Some(time_ms) = self.log.carried_time_ms(from.max(log_start)).boxed().await {
             return Ok(Some(time_ms));
         }
         let search = Search::Contains(from.max(self.appended_from()));

@@ -5,7 +5,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use futures::{StreamExt as _, future::BoxFuture};
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture};
 use kelda_admission::auth::{AccessSource, Authenticator, Freshness};
 use kelda_consensus::{CatalogGroup, Groups};
 use kelda_machine::access::Access;
@@ -95,7 +95,7 @@ impl Follower {
 
     async fn keep_confirmed(&self) {
         loop {
-            let is_confirmed = Box::pin(self.confirm()).await;
+            let is_confirmed = self.confirm().boxed().await;
             sleep(CONFIRM_PAUSE).await;
             if !is_confirmed {
                 continue;

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Instant};
 
+use futures::FutureExt as _;
 use kelda_consensus::{CatalogGroup, CatalogView, Groups};
 use kelda_machine::{protocol::FOURTH, recovery};
 use kelda_proto::v1;
@@ -252,9 +253,7 @@ impl NodeStatus {
     ) -> Result<Option<v1::TierStatus>, Error> {
         self.readiness.check()?;
         self.lookup.require_protocol(FOURTH).await?;
-        Ok(self.tier_status(Some(
-            Box::pin(self.tier.adopt(allows_different_paths)).await,
-        )))
+        Ok(self.tier_status(Some(self.tier.adopt(allows_different_paths).boxed().await)))
     }
 
     /// It names the store, so only a caller that may describe the cluster gets it.

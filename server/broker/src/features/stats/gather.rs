@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use futures::future::join_all;
+use futures::{FutureExt as _, future::join_all};
 use kelda_machine::consumer_group::PartitionId;
 use kelda_proto::{
     internal::v1::{MeasureRequest, MeasureResponse, MeasuredHistory, MeasuredLog, MeasuredTable},
@@ -61,7 +61,7 @@ impl Stats {
         let nodes: Vec<NodeId> = self.catalog.view().nodes().map(|it| it.id).collect();
         let asking = nodes
             .into_iter()
-            .map(|node| async move { (node, self.ask(node, request).await) });
+            .map(|node| async move { (node, self.ask(node, request).await) }.boxed());
         let mut found = Gathered::default();
         for (node, response) in join_all(asking).await {
             match response {
@@ -86,7 +86,7 @@ impl Stats {
             ..MeasureResponse::default()
         };
         let checked = match request.check_tier {
-            true => Some(Box::pin(self.status.tier.check()).await),
+            true => Some(self.status.tier.check().boxed().await),
             false => None,
         };
         // First, because it may wait: the counters should be as fresh as the response.

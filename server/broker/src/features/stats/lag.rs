@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt as _;
 use kelda_machine::{
     catalog::Catalog,
     consumer_group::{Outline, PartitionId},
@@ -158,7 +159,7 @@ impl Stats {
             self.measure(batch, &catalog, wall_ms, &mut tables).await;
         }
         Snapshot {
-            stalled: Box::pin(self.consumer_groups.stalled_here()).await,
+            stalled: self.consumer_groups.stalled_here().boxed().await,
             expires: Instant::now() + valid.clamp(VALID_MIN, VALID_MAX),
             tables,
         }
@@ -223,7 +224,12 @@ impl Stats {
         if !within_base.is_empty()
             && let Some(left) = deadline.checked_duration_since(Instant::now())
         {
-            for (id, read) in Box::pin(self.consumer_groups.ask_logs(within_base, left)).await {
+            for (id, read) in self
+                .consumer_groups
+                .ask_logs(within_base, left)
+                .boxed()
+                .await
+            {
                 logs.entry(id)
                     .and_modify(|it| it.end_offset -= read.hole_count.cast_signed());
             }

@@ -6,6 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::FutureExt as _;
 use kelda_consensus::peers::{CallError, PeerClient};
 use kelda_machine::{consumer_group::PartitionId, key_index::KeyIndex};
 use kelda_proto::{
@@ -62,24 +63,26 @@ impl LeaderCall for Call<'_> {
                 entries: Vec::from_iter(tables.getter.get(self.reader, log, key).await?),
                 ..TableResponse::default()
             }),
-            Some(Question::Revisions(asked)) => Box::pin(self.read_revisions(log, asked)).await,
+            Some(Question::Revisions(asked)) => self.read_revisions(log, asked).boxed().await,
             Some(Question::Scan(asked)) => {
                 let entries = Entries::new(&self.request);
                 match asked.cursor {
                     Some(cursor) => {
-                        Box::pin(walk(self.reader, log, (asked, cursor), entries)).await
+                        walk(self.reader, log, (asked, cursor), entries)
+                            .boxed()
+                            .await
                     }
-                    None => Box::pin(scan(self.reader, log, asked, entries)).await,
+                    None => scan(self.reader, log, asked, entries).boxed().await,
                 }
             }
             Some(Question::Describe(compacts)) => Ok(TableResponse {
-                described: Some(Box::pin(tables.describe_here(log, *compacts)).await?),
+                described: Some(tables.describe_here(log, *compacts).boxed().await?),
                 ..TableResponse::default()
             }),
             Some(Question::AcceptLoss(_)) => {
-                Box::pin(tables.accept_loss(log)).await?;
+                tables.accept_loss(log).boxed().await?;
                 Ok(TableResponse {
-                    described: Some(Box::pin(tables.describe_here(log, false)).await?),
+                    described: Some(tables.describe_here(log, false).boxed().await?),
                     ..TableResponse::default()
                 })
             }
@@ -91,7 +94,7 @@ impl LeaderCall for Call<'_> {
         &self,
         mut client: PeerClient,
     ) -> Result<Result<TableResponse, Error>, CallError> {
-        let response = Box::pin(client.table(self.request.clone())).await;
+        let response = client.table(self.request.clone()).boxed().await;
         let response = response.map_err(|it| CallError::from(&it))?.into_inner();
         Ok(match &response.error {
             Some(error) => Err(Error::from_peer(error)),

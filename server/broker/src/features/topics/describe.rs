@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, pin::pin, time::Duration};
 
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use kelda_proto::{
     internal::v1::{ReadResponse, read_request::Question},
     v1,
@@ -44,7 +44,7 @@ impl TopicAdmin {
             });
         }
         if handle.topic.was_tiered() {
-            Box::pin(self.add_tiers(&handle.topic, &mut partitions)).await;
+            self.add_tiers(&handle.topic, &mut partitions).boxed().await;
         }
         partitions
     }

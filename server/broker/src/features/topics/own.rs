@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use futures::FutureExt as _;
 use kelda_machine::catalog::{Topic, TopicRange};
 use kelda_proto::{
     CLAIMS_TOPIC, DEAD_LETTER_SUFFIX, GROUPS_TOPIC, TRANSACTIONS_TOPIC, internal::v1::MachineKind,
@@ -75,6 +76,7 @@ impl TableTopic {
             match self
                 .topics
                 .create_own(self.name, count, MachineKind::Table)
+                .boxed()
                 .await
             {
                 // Another node was first, and may have had to take it back.

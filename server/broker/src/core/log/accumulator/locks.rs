@@ -5,6 +5,7 @@
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use kelda_machine::{
     key_index::holds,
     partition::{Partition, stages::StepOutcome},
@@ -125,7 +126,9 @@ impl Accumulator {
             return Ok(());
         }
         let hash = lock_hash(key);
-        Box::pin(self.wait_while(move |state| state.is_key_locked(hash))).await
+        self.wait_while(move |state| state.is_key_locked(hash))
+            .boxed()
+            .await
     }
 
     /// Waits while the lock of another transaction blocks a publish. The caller keeps the result until it has published.

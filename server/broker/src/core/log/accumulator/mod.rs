@@ -212,11 +212,11 @@ impl Inner {
         view: &PartitionView,
     ) -> Result<Option<impl Future<Output = End> + use<'a>>, End> {
         if taken.batches.iter().any(Pending::is_conditional) {
-            if !Box::pin(self.raft_group.group().confirm_lead()).await {
+            if !self.raft_group.group().confirm_lead().boxed().await {
                 let error = ProposeError::NotLeader { leader: None };
                 return Err(End::Refused(taken.batches, error));
             }
-            Box::pin(self.check_conditions(&mut taken)).await;
+            self.check_conditions(&mut taken).boxed().await;
             if taken.batches.is_empty() && taken.refused.is_empty() {
                 return Ok(None);
             }

@@ -5,6 +5,7 @@ use std::{
     sync::{Arc, atomic::AtomicUsize},
 };
 
+use futures::FutureExt as _;
 use kelda_admission::auth::Mode;
 use kelda_consensus::{CatalogGroup, CatalogView, Groups};
 use kelda_machine::{consumer_group::ClockDoubt, table::Table};
@@ -85,16 +86,12 @@ impl CoordinatorContext {
     }
 
     pub(super) async fn wait_for_catalog(&self, version: u64) -> Result<(), Error> {
-        let mut catalog = self.catalog.watch();
-        match timeout(
-            CATCH_UP_TIMEOUT,
-            catalog.wait_for(|it| it.version() >= version),
-        )
-        .await
-        {
-            Ok(Ok(_)) => Ok(()),
-            _ => Err(Error::NotReady),
+        if self.catalog.view().version() >= version {
+            return Ok(());
         }
+        let waiting = crate::catalog::wait_for_version(&self.catalog, version);
+        let applied = timeout(CATCH_UP_TIMEOUT, waiting).boxed().await;
+        applied.unwrap_or(Err(Error::NotReady))
     }
 
     /// The rack of a partition's leader, as far as this node knows; empty if it has none.

@@ -2,6 +2,7 @@
 
 use std::{any::Any, sync::Arc};
 
+use futures::FutureExt as _;
 use kelda_consensus::{Group, Groups, OpenError};
 use kelda_machine::catalog::Topic;
 use kelda_proto::{TRANSACTIONS_TOPIC, internal::v1::MachineKind};
@@ -31,7 +32,9 @@ pub(super) async fn open(
         Ok(MachineKind::Log | MachineKind::Unspecified) => {
             if topic.was_tiered() {
                 // Boxed, so that it does not make the opening of every partition larger.
-                Box::pin(tier.recover(raft_groups, (topic, number), id)).await?;
+                tier.recover(raft_groups, (topic, number), id)
+                    .boxed()
+                    .await?;
             }
             let opened = raft_groups.open_partition(id, founders).await?;
             let key = Key::new(topic, number);

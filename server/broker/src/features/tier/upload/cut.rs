@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use kelda_proto::{
     internal::v1::TierObject,
     v1::{RecordBatch, StoredBatch},
@@ -44,7 +45,7 @@ impl Cut {
                 // The batches before the damage are whole.
                 Err(Failure::Log(_)) if cut.is_some() => break,
                 Err(failure @ Failure::Log(Error::DamagedRecords { .. })) => {
-                    return Box::pin(Self::give_up(log, next)).await.ok_or(failure);
+                    return Self::give_up(log, next).boxed().await.ok_or(failure);
                 }
                 reads => reads?,
             };

@@ -213,7 +213,7 @@ impl LeaderCall for Call<'_> {
             share: Some(self.share.clone()),
             step: Some(self.step),
         };
-        let response = Box::pin(client.share(request)).await;
+        let response = client.share(request).boxed().await;
         let response = response.map_err(|it| CallError::from(&it))?.into_inner();
         Ok(match &response.error {
             Some(error) => Err(Error::from_peer(error)),

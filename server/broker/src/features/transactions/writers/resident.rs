@@ -210,7 +210,7 @@ impl AtHome {
         self.tenure.spawn(async move {
             while ended.run_until_cancelled(sleep(wait)).await.is_some() {
                 // Either the transaction has ended now, or the next round tries again.
-                let _ = Box::pin(home.expire(&name, id, "its timeout")).await;
+                let _ = home.expire(&name, id, "its timeout").boxed().await;
                 wait = EXPIRY_RETRY_INTERVAL;
             }
         });

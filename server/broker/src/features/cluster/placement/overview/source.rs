@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use kelda_consensus::{CatalogGroup, Groups};
 use kelda_proto::internal::v1::{
     GetOverviewRequest, GetOverviewResponse, ReportRequest, ReportResponse,
@@ -144,7 +145,7 @@ impl Overviews {
             });
             Some(overview)
         };
-        timeout(SOON, asked).await.ok()?
+        timeout(SOON, asked.boxed()).await.ok()?
     }
 
     /// Asks the catalog's leader for a version other than `known`, for a while.
