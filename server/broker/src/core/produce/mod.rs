@@ -13,6 +13,7 @@ pub(super) mod key_chores;
 mod options;
 pub(super) mod outcome;
 mod owner;
+mod pending;
 mod repeat;
 pub(super) mod restore;
 pub(super) mod sequences;
@@ -35,23 +36,20 @@ use kelda_admission::Client;
 use kelda_consensus::Groups;
 use kelda_machine::protocol::{SECOND, THIRD};
 use kelda_proto::internal::v1::SessionStamp;
-use kelda_telemetry::{Direction, Metrics, Span, Trace};
-use kelda_types::{Amount, PartitionNumber, TopicId};
+use kelda_telemetry::{Metrics, Trace};
+use kelda_types::PartitionNumber;
 pub use options::ProduceOptions;
 use outcome::{Conditions, PendingBatch};
+pub use pending::PendingProduce;
 use tokio::{sync::OwnedSemaphorePermit, task::coop::consume_budget};
 use traced::Contexts;
 use typed::Judged;
 use validate::{PartitionBatch, Spread};
 
 use crate::{
-    Acks, Content, Error, PartitionProduced, Produce, Produced, Proof, Reader, Violation,
+    Content, Error, Produce, Proof, Reader, Violation,
     blocking::Decompression,
-    directory::{
-        NotOpen, TopicHandle,
-        lookup::{TopicLookup, undemanded},
-        unkeyed::InFlight,
-    },
+    directory::{NotOpen, TopicHandle, lookup::TopicLookup},
     log::{
         Log,
         pending::{Origin, Pending},
@@ -67,21 +65,6 @@ const PERMIT_BYTES_MIN: usize = 512;
 
 /// Partitions of a produce whose steps are traced: there may be thousands, with ten spans each.
 const TRACED_BATCHES_MAX: usize = 32;
-
-/// A produce whose place in its partitions is fixed, and which is not yet acknowledged.
-#[must_use]
-pub struct PendingProduce {
-    batches: Vec<PendingBatch>,
-    acks: Acks,
-    conditions: Conditions,
-    topic_id: TopicId,
-    demands_topic: bool,
-    started: Instant,
-    metrics: Arc<Metrics>,
-    origin: Origin,
-    span: Span,
-    _in_flight: Option<InFlight>,
-}
 
 /// Where a batch is queued.
 enum Target {
@@ -432,71 +415,6 @@ impl Target {
             Self::Here(log, _) => Some(log),
             Self::Cluster(here) => here.as_deref().filter(|it| it.may_lead()),
         }
-    }
-}
-
-impl PendingProduce {
-    /// Waits until the records are as safe as `acks` says.
-    ///
-    /// An error of one partition's batch does not undo the others: see [`Error::InPart`].
-    pub async fn wait(self) -> Result<Produced, Error> {
-        // With an idempotency key, a repeat of the whole request is harmless.
-        let has_others = self.batches.len() > 1 && self.conditions.idempotency.is_none();
-        let mut partitions = Vec::with_capacity(self.batches.len());
-        let mut failure = None;
-        let (mut records, mut bytes) = (0, 0);
-        for mut batch in self.batches {
-            let placed = match batch.is_acked {
-                true => None,
-                false => match batch.wait(&self.conditions).await {
-                    Ok(placed) => (self.acks == Acks::Quorum).then_some(placed),
-                    Err(error) => {
-                        failure.get_or_insert(error);
-                        continue;
-                    }
-                },
-            };
-            let amount = Amount {
-                records: batch.record_count.into(),
-                bytes: batch.bytes as u64,
-            };
-            (records, bytes) = (records + amount.records, bytes + amount.bytes);
-            if self.origin == Origin::Client {
-                let topics = self.metrics.topics();
-                topics.add(&batch.topic.name, Direction::In, amount);
-            }
-            partitions.push(PartitionProduced {
-                partition: batch.number,
-                base_offset: placed.map(|placed| placed.base_offset),
-                record_count: batch.record_count,
-                duplicate: placed.is_some_and(|placed| placed.duplicate),
-                append_time_ms: placed.map(|placed| placed.append_time_ms),
-                record_indexes: batch.record_indexes,
-            });
-        }
-        let elapsed = self.started.elapsed();
-        self.metrics.produced(records, bytes, elapsed);
-        if self.origin == Origin::Client {
-            self.metrics.produced_for_client(records, bytes, elapsed);
-        }
-        let Some(failure) = failure else {
-            return Ok(Produced {
-                partitions,
-                acks: self.acks,
-                topic_id: self.topic_id,
-            });
-        };
-        self.span.fail(&failure);
-        let failure = if self.demands_topic {
-            failure
-        } else {
-            undemanded(failure)
-        };
-        Err(if has_others {
-            Error::InPart(Box::new(failure))
-        } else {
-            failure
-        })
     }
 }
 

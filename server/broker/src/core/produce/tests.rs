@@ -1,10 +1,14 @@
 //! What a producer is told when the partitions of its records do not all take them.
 
 use kelda_machine::catalog::Topic;
-use kelda_types::Offset;
+use kelda_telemetry::Span;
+use kelda_types::{Offset, TopicId};
 
 use super::*;
-use crate::log::pending::{Failure, Placed};
+use crate::{
+    Acks,
+    log::pending::{Failure, Placed},
+};
 use kelda_proto::{internal::v1::IdempotencyStamp, v1};
 use tokio::sync::oneshot;
 
