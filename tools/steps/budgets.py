@@ -11,8 +11,8 @@ from costs import Cost
 from plan import Plan
 
 PAGE = Path("docs/internals/testing.md")
-# This step does fixed work, so its cost shows how fast the machine is.
-CALIBRATION = "calibration"
+# These steps do fixed work, so their cost shows how fast the machine is.
+CALIBRATIONS = {"calibration", "reference-build"}
 # The table leaves out cheaper steps, unless they have a budget.
 SHOWN_CPU_SECONDS = 150
 
@@ -31,8 +31,9 @@ def cpu_seconds(plan: Plan, rows: dict[str, Cost], name: str) -> float:
 
 def scaled(plan: Plan, rows: dict[str, Cost]) -> dict[str, float]:
     """Returns the budgets for the machine of these rows."""
-    scale = rows[CALIBRATION].cpu_seconds / plan.steps[CALIBRATION].budget
-    return {name: step.budget * scale for name, step in plan.steps.items() if step.budget and name != CALIBRATION}
+    measured = CALIBRATIONS.intersection(rows)
+    scale = sum(rows[it].cpu_seconds for it in measured) / sum(plan.steps[it].budget for it in measured)
+    return {name: step.budget * scale for name, step in plan.steps.items() if step.budget and name not in CALIBRATIONS}
 
 
 def excesses(plan: Plan, rows: dict[str, Cost]) -> list[str]:

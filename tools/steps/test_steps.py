@@ -170,6 +170,14 @@ run = trap 'touch target/ended' TERM
             self.assertEqual(self.steps("--costs")[0], status)
         self.assertIn("| `all` | 14 | 20 |", (self.root / budgets.PAGE).read_text())
 
+    def test_each_calibration_counts_by_its_cost(self):
+        suites = SUITES.replace("[all]", "[all]\nbudget = 10")
+        self.write("tests/suites.ini", f"{suites}\n[reference-build]\nbudget = 9\nrun = true\n")
+        for small, large, status in ((2, 9, 1), (1, 14, 0)):
+            rows = f"calibration\t{small}\t1\nreference-build\t{large}\t1\nalways\t6\t1\noutside\t6\t1\n"
+            self.write("tests/costs.tsv", rows)
+            self.assertEqual(self.steps("--costs")[0], status)
+
     def test_a_deadline_defers_only_suites_with_paths_and_names_them(self):
         status, output = self.steps("--deadline=0")
         self.assertEqual((status, "ran always" in output, "ran outside" in output), (0, True, False))
