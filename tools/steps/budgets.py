@@ -21,7 +21,9 @@ def parts(plan: Plan, name: str) -> set[str]:
     """A step with commands stands for itself, and any other for those that it gathers. `test-all` has the builds."""
     steps = plan.needed([name]) if name == "test-all" else [plan.steps[name]]
     gathered = (parts(plan, it) for step in steps if not step.run for it in step.after)
-    return {step.name for step in steps if step.run}.union(*gathered)
+    found = {step.name for step in steps if step.run}.union(*gathered)
+    # The yardstick is no part of what it measures.
+    return found - (CALIBRATIONS - {name})
 
 
 def cpu_seconds(plan: Plan, rows: dict[str, Cost], name: str) -> float:

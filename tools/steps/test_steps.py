@@ -168,7 +168,7 @@ run = trap 'touch target/ended' TERM
         for calibration, status in ((1, 1), (2, 0)):
             self.write("tests/costs.tsv", f"calibration\t{calibration}\t1\nalways\t6\t1\noutside\t6\t1\n")
             self.assertEqual(self.steps("--costs")[0], status)
-        self.assertIn("| `all` | 14 | 20 |", (self.root / budgets.PAGE).read_text())
+        self.assertIn("| `all` | 12 | 20 |", (self.root / budgets.PAGE).read_text())
 
     def test_each_calibration_counts_by_its_cost(self):
         suites = SUITES.replace("[all]", "[all]\nbudget = 10")
