@@ -72,6 +72,11 @@ impl RowChange {
             ..self
         }
     }
+
+    /// The key of its row.
+    pub fn key(&self) -> &Bytes {
+        &self.key
+    }
 }
 
 /// Why changes were left out of a write.

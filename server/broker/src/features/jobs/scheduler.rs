@@ -51,7 +51,7 @@ use crate::{
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
-/// A tick that waits longer for an earlier job says so in the schedule's failure.
+/// A tick that waits longer for an earlier job fails, so that the schedule shows the cause.
 const QUIET_WAIT: Duration = Duration::from_secs(1);
 /// The topics of a home are spread over lanes, so that one without a leader holds up few others.
 const LANES: usize = 31;
@@ -236,8 +236,11 @@ impl Scheduler {
             return Ok(SLEEP_MAX.min(Duration::from_millis(left_ms.cast_unsigned())));
         }
         if !task.is_last_job_visible.load(Relaxed) {
-            self.wait_for_jobs(tenure, task, &key, &row.schedule.topic)
-                .await?;
+            // This job must not overtake an earlier one.
+            for id in tenure.commits_of(&key, &row.schedule.topic) {
+                let ended = timeout(QUIET_WAIT, tenure.ended(id)).await;
+                ended.map_err(|_| ScheduleError::EarlierJobWaits { id: format_id(id) })??;
+            }
         }
         let tasks = tenure.state::<Tasks>();
         let _permit = tasks.lanes[row.topic_id as usize % LANES].acquire().await;
@@ -265,28 +268,6 @@ impl Scheduler {
             self.metrics.schedules().skipped();
         }
         Ok(Duration::ZERO)
-    }
-
-    /// Waits for all transactions that could hold an earlier job of a schedule, so that the next one does not overtake it.
-    async fn wait_for_jobs(
-        &self,
-        tenure: &Tenure,
-        task: &Task,
-        key: &[u8],
-        topic: &str,
-    ) -> Result<(), Error> {
-        for id in tenure.lone_commits_to(topic) {
-            if timeout(QUIET_WAIT, tenure.ended(id)).await.is_err() {
-                self.note_failure(
-                    task,
-                    key,
-                    ScheduleError::EarlierJobWaits { id: format_id(id) }.into(),
-                );
-                tenure.ended(id).await?;
-                task.failure.locked().clear();
-            }
-        }
-        Ok(())
     }
 
     /// Checks a job as if the creator produced it now.

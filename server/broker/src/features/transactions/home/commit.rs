@@ -166,14 +166,16 @@ impl Commit {
 
     async fn decide(&self, tenure: &Tenure, with: &[RowChange]) -> Result<(), Error> {
         let (id, metrics) = (self.open.id(), &tenure.host.metrics);
+        let changed_row = (tenure.host.lookup.catalog().protocol() >= FOURTH)
+            .then(|| with.first().map(|it| it.key().clone()).unwrap_or_default());
+        let summary = tenure.running.locked().get_mut(id).map(|it| {
+            it.summary.changed_row = changed_row;
+            it.summary.clone()
+        });
         let mut decision = StoredDecision {
             transaction: Some(id),
             stages: Some(self.stages.clone()),
-            summary: tenure
-                .running
-                .locked()
-                .get_mut(id)
-                .map(|it| it.summary.clone()),
+            summary,
             ..StoredDecision::default()
         };
         if let Some(claim) = &self.claim {

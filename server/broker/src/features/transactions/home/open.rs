@@ -124,15 +124,16 @@ impl Tenure {
         self.is_held().then_some(()).ok_or(ASK_AGAIN)
     }
 
-    /// The transactions that may have committed, and write to nothing but one partition of this topic.
-    pub(crate) fn lone_commits_to(&self, topic: &str) -> Vec<TransactionId> {
-        let is_lone = |it: &TransactionSummary| {
-            it.partition_count == 1 && it.groups.is_empty() && it.topics == [topic]
+    /// The transactions that may have committed a change of this row, with records for one partition of this topic.
+    pub(crate) fn commits_of(&self, row: &[u8], topic: &str) -> Vec<TransactionId> {
+        let may_be = |it: &TransactionSummary| match &it.changed_row {
+            Some(changed) => changed == row,
+            None => it.partition_count == 1 && it.groups.is_empty() && it.topics == [topic],
         };
         let running = self.running.locked();
         let found = running
             .iter()
-            .filter(|(_, step, it)| *step != Step::Stage && is_lone(&it.summary));
+            .filter(|(_, step, it)| *step != Step::Stage && may_be(&it.summary));
         found.map(|(id, ..)| id).collect()
     }
 

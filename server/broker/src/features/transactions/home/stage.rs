@@ -331,5 +331,6 @@ fn summary(plan: &TransactionPlan, begin_time_ms: i64) -> TransactionSummary {
         topics: places.map(|it| it.topic.clone()).collect(),
         groups: plan.groups.iter().map(|it| it.group.clone()).collect(),
         partition_count: plan.partitions.len() as i32,
+        changed_row: None,
     }
 }

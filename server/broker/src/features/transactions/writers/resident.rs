@@ -299,5 +299,6 @@ fn summary(writer: &StoredWriter) -> TransactionSummary {
         partition_count: partition_count(&scope) as i32,
         topics: scope.topics.into_values().map(|it| it.name).collect(),
         groups: scope.groups,
+        changed_row: None,
     }
 }
