@@ -52,7 +52,7 @@ impl Common {
     }
 
     pub(super) fn set_commit_sequence(&self, writer: usize, commit_sequence: u64) {
-        self.commit_sequences[writer].store(commit_sequence, Ordering::Release);
+        self.commit_sequences[writer].fetch_max(commit_sequence, Ordering::AcqRel);
     }
 
     /// Encodes the row with the commit sequence numbers of all writers. A single writer needs no such row.

@@ -1,4 +1,4 @@
-//! One writer of a node, as its groups see it: its queue, its files and its thread.
+//! One writer of a node, as its groups see it: its queue, its files and its threads.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -7,9 +7,10 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use kelda_types::{RaftGroupId, lock::Locked as _};
 
-use super::backend::{Backend, Engine, guarded};
+use super::backend::{Backend, Engine, guarded, large_bytes};
 use super::common::Common;
 use super::keys::Place;
 use super::open::{self, Opened};
@@ -19,7 +20,7 @@ use super::types::{Config, Done};
 use super::writer::Writer;
 use super::{Error, OpenError, reader};
 
-/// What handles and the writer thread share.
+/// What handles and the writer's threads share.
 pub(super) struct Shared {
     pub(super) backend: Arc<Backend>,
     pub(super) queue: Queue,
@@ -130,45 +131,26 @@ impl Handle {
     /// If this fails, it has called `done` with the error.
     pub(super) async fn submit(
         &self,
-        target: Option<(Arc<RaftGroup>, Change)>,
+        (group, change): (Arc<RaftGroup>, Change),
         bytes: usize,
         done: Option<Done>,
         prepare: impl FnOnce(&mut Tail, &Change, u64) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let queue = &self.shared.queue;
-        let permit = match queue.reserve(bytes).await {
-            Ok(permit) => permit,
-            Err(error) => {
-                if let Some(done) = done {
-                    done(Err(error.clone()));
-                }
-                return Err(error);
+        let mut operation = self.reserve(Some(group.id), bytes, done).await?;
+        let pushed = group.clone().with(|tail| {
+            let sequence = tail.next_sequence();
+            let refusal = group.refusal().filter(|_| !change.deletes());
+            let prepared = refusal
+                .map_or(Ok(()), |error| Err(error.clone()))
+                .and_then(|()| tail.check(group.id))
+                .and_then(|()| prepare(tail, &change, sequence));
+            operation.sequence = sequence;
+            operation.change = Some((group, change));
+            match prepared {
+                Ok(()) => self.shared.queue.push(operation),
+                Err(error) => Err(Box::new((operation, error))),
             }
-        };
-        let mut operation = Operation {
-            change: None,
-            sequence: 0,
-            bytes,
-            done,
-            _permit: permit,
-        };
-        let pushed = match target {
-            None => queue.push(operation),
-            Some((group, change)) => group.clone().with(|tail| {
-                let sequence = tail.next_sequence();
-                let refusal = group.refusal().filter(|_| !change.deletes());
-                let prepared = refusal
-                    .map_or(Ok(()), |error| Err(error.clone()))
-                    .and_then(|()| tail.check(group.id))
-                    .and_then(|()| prepare(tail, &change, sequence));
-                operation.sequence = sequence;
-                operation.change = Some((group, change));
-                match prepared {
-                    Ok(()) => queue.push(operation),
-                    Err(error) => Err(Box::new((operation, error))),
-                }
-            }),
-        };
+        });
         pushed.map_err(|refused| {
             let (operation, error) = *refused;
             operation.finish(Err(error.clone()));
@@ -176,24 +158,65 @@ impl Handle {
         })
     }
 
+    /// Waits for room for an operation that has no change yet. If this fails, it has called `done` with the error.
+    pub(super) async fn reserve(
+        &self,
+        group: Option<RaftGroupId>,
+        bytes: usize,
+        done: Option<Done>,
+    ) -> Result<Operation, Error> {
+        match self.shared.queue.reserve(bytes).await {
+            Ok(permit) => Ok(Operation {
+                group,
+                change: None,
+                sequence: 0,
+                bytes,
+                done,
+                _permit: permit,
+            }),
+            Err(error) => {
+                if let Some(done) = done {
+                    done(Err(error.clone()));
+                }
+                Err(error)
+            }
+        }
+    }
+
     /// As [`Handle::submit`], and waits until the change is durable.
     pub(super) async fn submit_durable(
         &self,
-        target: Option<(Arc<RaftGroup>, Change)>,
+        target: (Arc<RaftGroup>, Change),
         bytes: usize,
         prepare: impl FnOnce(&mut Tail, &Change, u64) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let (sender, durable) = tokio::sync::oneshot::channel();
-        let done: Done = Box::new(move |result| {
-            // Nobody waits any more if the caller went away.
-            let _ = sender.send(result);
-        });
+        let (done, durable) = awaited();
         self.submit(target, bytes, Some(done), prepare).await?;
-        durable.await.unwrap_or(Err(Error::Closed))
+        durable.await
     }
 
+    /// Waits for the operations of a group that were submitted before. Without a group, it waits for the notes alone.
+    pub(super) async fn flush_group(&self, group: Option<RaftGroupId>) -> Result<(), Error> {
+        let (done, durable) = awaited();
+        let operation = self.reserve(group, 0, Some(done)).await?;
+        self.shared.queue.push(operation).map_err(|it| it.1)?;
+        durable.await
+    }
+
+    /// Waits for all operations that were submitted before, and for the notes.
     pub(super) async fn flush(&self) -> Result<(), Error> {
-        self.submit_durable(None, 0, |_, _, _| Ok(())).await
+        let mut groups = vec![None];
+        {
+            let open = &self.shared.groups.locked().open;
+            let pending = open
+                .values()
+                .filter(|it| !it.with(|tail| tail.is_durable()));
+            groups.extend(pending.map(|it| Some(it.id)));
+        }
+        // A simulation needs the same order each time.
+        groups.sort_unstable();
+        let flushes = groups.into_iter().map(|group| self.flush_group(group));
+        try_join_all(flushes).await.map(drop)
     }
 
     /// Waits for the writer thread to end. Blocks.
@@ -213,6 +236,14 @@ impl Handle {
     }
 }
 
+/// A callback, and the wait for its result.
+fn awaited() -> (Done, impl Future<Output = Result<(), Error>>) {
+    let (sender, durable) = tokio::sync::oneshot::channel();
+    // Nobody waits any more if the caller went away.
+    let done = Box::new(move |result| _ = sender.send(result));
+    (done, async { durable.await.unwrap_or(Err(Error::Closed)) })
+}
+
 impl Shared {
     /// The writer of this `number` among those of the node. With `stepped` there is no thread.
     pub(super) fn writer(
@@ -228,7 +259,7 @@ impl Shared {
         let places = places.into_iter().map(|it| (it.group(), it)).collect();
         let shared = Arc::new(Shared {
             backend,
-            queue: Queue::new(),
+            queue: Queue::new(large_bytes(&config)),
             config,
             common,
             groups: Mutex::new(RaftGroups {
@@ -258,7 +289,7 @@ impl Handle {
         })
     }
 
-    /// Starts the thread of a writer.
+    /// Starts the threads of a writer.
     pub(super) fn start(
         opened: Opened,
         config: Config,
@@ -269,7 +300,7 @@ impl Handle {
         let shared = writer.shared().clone();
         let thread = std::thread::Builder::new()
             .name("kelda-writer".to_owned())
-            .spawn(move || writer.run_guarded())
+            .spawn(move || writer.run())
             .map_err(|source| OpenError::Io { path, source })?;
         Ok(Self::new(shared, Some(thread), opened.lock))
     }
@@ -286,7 +317,7 @@ impl Handle {
         };
         let group = group.unwrap_or_else(|| self.shared.group(id));
         let place = group.place;
-        let target = Some((group, Change::Delete { vote }));
+        let target = (group, Change::Delete { vote });
         let deleted = self.submit_durable(target, 0, |tail, _, _| {
             tail.delete();
             Ok(())

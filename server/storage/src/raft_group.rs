@@ -57,10 +57,10 @@ impl RaftGroupStore {
     }
 
     /// Waits for what was submitted of this group. If there is nothing, other groups' lazy operations need no commit for it.
-    async fn wait_until_durable(&self) -> Result<(), Error> {
+    pub async fn wait_until_durable(&self) -> Result<(), Error> {
         self.check()?;
         if !self.group.with(|tail| tail.is_durable()) {
-            self.handle.flush().boxed().await?;
+            self.handle.flush_group(Some(self.group.id)).boxed().await?;
         }
         Ok(())
     }
@@ -162,7 +162,7 @@ impl RaftGroupStore {
             Change::Purge { snapshot, .. } => snapshot.len(),
             _ => 0,
         };
-        let target = Some((self.group.clone(), change));
+        let target = (self.group.clone(), change);
         let submitted = self.handle.submit_durable(target, bytes, |tail, _, _| {
             prepare(tail);
             Ok(())
@@ -192,7 +192,7 @@ impl RaftGroupStore {
         done: Option<Done>,
         prepare: impl FnOnce(&mut super::tail::Tail, &Change, u64) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let target = Some((self.group.clone(), change));
+        let target = (self.group.clone(), change);
         self.handle.submit(target, bytes, done, prepare).await
     }
 

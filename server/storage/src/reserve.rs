@@ -4,6 +4,7 @@
 //! even to overwrite a block. Whoever filled the disk may take that space at once. So the *spare* shrinks only by what a
 //! failed write needs. Both are made again once there is plenty.
 
+use std::cell::Cell;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -28,6 +29,11 @@ const MARGIN_PART: u64 = 8;
 /// The spare shrinks in steps of this size: the file system needs blocks of its own for a write.
 const STEP_BYTES: u64 = 64 << 10;
 
+thread_local! {
+    /// Whether this thread's writes fail when no space is left. Those of the writer's other thread must still wait.
+    static IS_IN_A_HURRY: Cell<bool> = const { Cell::new(false) };
+}
+
 pub(super) struct Reserve {
     directory: Arc<dyn Directory>,
     /// Of each file. 0 without a floor: then a write to a full disk fails.
@@ -51,6 +57,14 @@ pub(super) fn is_out_of_space(error: &io::Error) -> bool {
     )
 }
 
+/// Runs work whose writes fail when no space is left.
+pub(super) fn without_waiting<T>(work: impl FnOnce() -> T) -> T {
+    let before = IS_IN_A_HURRY.replace(true);
+    let result = work();
+    IS_IN_A_HURRY.set(before);
+    result
+}
+
 impl Reserve {
     /// Writes nothing.
     pub(super) fn new(directory: Arc<dyn Directory>, config: &Config) -> Self {
@@ -72,17 +86,9 @@ impl Reserve {
         self.hurries.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Ends the start, or takes one [`Reserve::forbid_waiting`] back.
+    /// Ends the start.
     pub(super) fn allow_waiting(&self) {
         self.hurries.fetch_sub(1, Ordering::AcqRel);
-    }
-
-    /// Runs work whose writes fail when no space is left.
-    pub(super) fn without_waiting<T>(&self, work: impl FnOnce() -> T) -> T {
-        self.forbid_waiting();
-        let result = work();
-        self.allow_waiting();
-        result
     }
 
     pub(super) fn free_bytes(&self) -> u64 {
@@ -182,7 +188,7 @@ impl Reserve {
             if self.release(bytes) {
                 continue;
             }
-            if self.bytes == 0 || self.hurries.load(Ordering::Acquire) > 0 {
+            if self.bytes == 0 || IS_IN_A_HURRY.get() || self.hurries.load(Ordering::Acquire) > 0 {
                 return Err(error);
             }
             if !std::mem::replace(&mut waits, true) {

@@ -1,14 +1,21 @@
 //! Storage without a thread, for simulations: everything happens on the tasks of the caller, in one order.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use kelda_types::lock::Locked as _;
 
 use super::backend::guarded;
 use super::common::Common;
 use super::handle::{Handle, Shared};
-use super::queue::{Change, Operation};
+use super::queue::{Change, Lane, Operation};
 use super::types::{Config, Hooks};
 use super::writer::Writer;
 use super::{Directory, OpenError, Storage, open};
+
+/// Bulk waits for so many steps while there are small transactions, so that these overtake it.
+const BULK_DELAY_STEPS: u32 = 3;
 
 /// A mistake that the writer makes on purpose: whoever simulates must find it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,10 +34,18 @@ pub enum Mistake {
 /// The writer of a storage. It works only when the caller steps it.
 pub struct Steps {
     /// `None` once it has failed.
-    writer: Option<Writer>,
+    lanes: Option<Arc<Lanes>>,
+    /// Steps for which the bulk lane has waited.
+    delay: u32,
+}
+
+struct Lanes {
+    writer: Writer,
     mistake: Mistake,
-    /// Operations that are acknowledged but not written yet.
-    acknowledged: Vec<Operation>,
+    /// For each lane, the operations that are acknowledged but not written yet.
+    acknowledged: Mutex<[Vec<Operation>; 2]>,
+    /// Whether the bulk lane is at work, so that the small one may commit beside it.
+    is_in_bulk: AtomicBool,
 }
 
 impl Storage {
@@ -46,10 +61,26 @@ impl Storage {
         let writer = Shared::writer(engine, config, (Arc::clone(&common), 0), true)?;
         let handle = Handle::new(writer.shared().clone(), None, None);
         let storage = Storage::of(Arc::new([handle]), common);
+        let lanes = Arc::new_cyclic(|lanes: &Weak<Lanes>| {
+            let lanes = lanes.clone();
+            let meanwhile = move || {
+                lanes
+                    .upgrade()
+                    .iter()
+                    .for_each(|it| it.commit_beside_bulk());
+            };
+            // A new engine has not failed.
+            let _ = writer.with_engine(|it| Ok(it.meanwhile.replace(Box::new(meanwhile))));
+            Lanes {
+                writer,
+                mistake,
+                acknowledged: Mutex::default(),
+                is_in_bulk: AtomicBool::new(false),
+            }
+        });
         let steps = Steps {
-            writer: Some(writer),
-            mistake,
-            acknowledged: Vec::new(),
+            lanes: Some(lanes),
+            delay: 0,
         };
         Ok((storage, steps))
     }
@@ -58,45 +89,87 @@ impl Storage {
 impl Steps {
     /// Closes the files as a node that stops does. What waits in the queue is not written.
     pub fn close(self) -> Result<(), crate::Error> {
-        self.writer.ok_or(crate::Error::Closed)?.close()
+        self.lanes.ok_or(crate::Error::Closed)?.writer.close()
     }
 
-    /// Makes one transaction of what waits, as the thread does, if there is something that it would not leave waiting.
-    /// Returns whether there was.
+    /// Takes one turn of a lane that has something to do, as its thread does. Returns whether there was one.
     pub fn step(&mut self) -> bool {
-        let Some(mut writer) = self.writer.take() else {
+        let Some(lanes) = &self.lanes else {
             return false;
         };
-        if !writer.is_due() && self.acknowledged.is_empty() {
-            self.writer = Some(writer);
-            return false;
+        let [small, bulk] = [Lane::Small, Lane::Bulk].map(|lane| lanes.is_due(lane));
+        self.delay += u32::from(bulk);
+        if bulk && (!small || self.delay >= BULK_DELAY_STEPS) {
+            self.delay = 0;
+            lanes.is_in_bulk.store(true, Ordering::Relaxed);
+            lanes.turn(Lane::Bulk);
+            lanes.is_in_bulk.store(false, Ordering::Relaxed);
+            lanes.guard(|_| lanes.writer.follow_up(Lane::Small));
+        } else if small {
+            lanes.turn(Lane::Small);
         }
-        let mut batch = std::mem::take(&mut self.acknowledged);
-        let stepped = guarded(|| {
-            if !batch.is_empty() {
-                writer.commit(&mut batch)?;
-            }
-            writer.take(&mut batch);
-            match self.mistake {
-                Mistake::None => watch_callbacks(&mut batch, writer.shared()),
-                Mistake::CallbackFirst => {
-                    watch_callbacks(&mut batch, writer.shared());
-                    acknowledge(&mut batch);
-                }
-                Mistake::EarlyCallback => {
-                    acknowledge(&mut batch);
-                    self.acknowledged.append(&mut batch);
-                    return Ok(());
-                }
-                Mistake::LostVotes => batch.iter_mut().for_each(lose_vote),
-            }
-            writer.commit(&mut batch)
+        self.lanes.take_if(|it| it.has_failed());
+        small || bulk
+    }
+}
+
+impl Lanes {
+    fn is_due(&self, lane: Lane) -> bool {
+        self.writer.shared().queue.is_ready(lane)
+            || self.writer.upkeep_in(lane) == Some(Duration::ZERO)
+            || !self.acknowledged.locked()[lane as usize].is_empty()
+    }
+
+    fn has_failed(&self) -> bool {
+        self.writer.shared().failure.get().is_some()
+    }
+
+    /// Runs `work` with a batch to fill, and ends the storage if it fails.
+    fn guard(&self, work: impl FnOnce(&mut Vec<Operation>) -> Result<(), crate::Error>) {
+        let mut batch = Vec::new();
+        if !self.has_failed()
+            && let Err(error) = guarded(|| work(&mut batch))
+        {
+            self.writer.fail(batch, error.into_failed());
+        }
+    }
+
+    fn turn(&self, lane: Lane) {
+        self.guard(|batch| {
+            self.writer.prepare(lane)?;
+            self.commit(lane, batch)?;
+            self.writer.follow_up(lane)
         });
-        match stepped {
-            Ok(()) => self.writer = Some(writer),
-            Err(error) => writer.fail(batch, error),
+    }
+
+    fn commit_beside_bulk(&self) {
+        if self.is_in_bulk.load(Ordering::Relaxed) && self.is_due(Lane::Small) {
+            self.guard(|batch| self.commit(Lane::Small, batch));
         }
-        true
+    }
+
+    fn commit(&self, lane: Lane, batch: &mut Vec<Operation>) -> Result<(), crate::Error> {
+        let shared = self.writer.shared();
+        batch.append(&mut self.acknowledged.locked()[lane as usize]);
+        if !batch.is_empty() {
+            self.writer.commit(lane, batch)?;
+        }
+        shared.queue.take(lane, batch, Some(Duration::ZERO));
+        match self.mistake {
+            Mistake::None => watch_callbacks(batch, shared),
+            Mistake::CallbackFirst => {
+                watch_callbacks(batch, shared);
+                acknowledge(batch);
+            }
+            Mistake::EarlyCallback if !batch.is_empty() => {
+                acknowledge(batch);
+                self.acknowledged.locked()[lane as usize].append(batch);
+                return Ok(());
+            }
+            Mistake::EarlyCallback => {}
+            Mistake::LostVotes => batch.iter_mut().for_each(lose_vote),
+        }
+        self.writer.commit(lane, batch)
     }
 }
 

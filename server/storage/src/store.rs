@@ -176,10 +176,11 @@ impl Storage {
 impl Storage {
     /// Waits until the writers have freed all the space that they would, or have failed.
     pub(super) async fn reclaimed(&self) {
-        let reclaims = || self.handles.iter().any(|it| it.shared.backend.reclaims());
+        let works =
+            |it: &Arc<Handle>| !it.shared.queue.is_bulk_idle() || it.shared.backend.reclaims();
         // The second comes after what follows the first.
         let _ = self.flush().await;
-        while self.flush().await.is_ok() && reclaims() {
+        while self.flush().await.is_ok() && self.handles.iter().any(works) {
             tokio::time::sleep(std::time::Duration::from_millis(2)).await;
         }
     }

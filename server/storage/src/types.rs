@@ -252,7 +252,7 @@ pub struct CommitReport {
     pub commit_sequence: u64,
 }
 
-/// Callbacks by which storage notifies the server. They run on the writer thread.
+/// Callbacks by which storage notifies the server. They run on the writer's threads.
 #[derive(Clone)]
 pub struct Hooks {
     /// Runs after every commit, before the callbacks of its operations.

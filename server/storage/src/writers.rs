@@ -1,4 +1,4 @@
-//! Several writers in one node. Each has its own directory, queue and thread, and a group always has the same one (ADR 0029).
+//! Several writers in one node. Each has its own directory, queue and threads, and a group always has the same one (ADR 0029).
 
 use std::io;
 use std::path::{Path, PathBuf};

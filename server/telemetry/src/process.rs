@@ -22,8 +22,7 @@ const COMPONENTS: [(&str, &str); 11] = [
     ("kelda-peer", "peers"),
     ("kelda-raft", "raft"),
     ("kelda-writer", "storage"),
-    // Linux cuts a name after 15 bytes.
-    ("kelda-checkpoin", "storage"),
+    ("kelda-bulk", "storage"),
     ("metadata", "metadata"),
     ("gossip", "gossip"),
     ("background", "background"),

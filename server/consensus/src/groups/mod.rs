@@ -218,7 +218,13 @@ impl Groups {
 
     /// Deletes the data of a group that is not open.
     pub async fn delete(&self, id: RaftGroupId) -> Result<(), storage::Error> {
+        self.sync_catalog().await?;
         self.storage.delete_group(id).await
+    }
+
+    /// Comes before a replica loses its log. Otherwise a crash could bring back a catalog by which this node founds the group again.
+    async fn sync_catalog(&self) -> Result<(), storage::Error> {
+        self.storage.group(CATALOG_GROUP).wait_until_durable().await
     }
 
     /// Whether a node belongs to the cluster, as far as this one knows.

@@ -94,6 +94,7 @@ impl Groups {
         if vote_of(&state)?.is_some_and(|(vote, _)| vote.leader_id().term >= term) {
             return Ok(());
         }
+        self.sync_catalog().await?;
         let empty = |term| {
             self.storage
                 .empty_group(id, encode::encode_vote(&Vote::new(term, NodeId(0)), None))

@@ -76,6 +76,7 @@ impl Groups {
         due: DueRecovery,
         uploaded: Uploaded,
     ) -> Result<(), OpenError> {
+        self.sync_catalog().await?;
         let (mut placed, log_start) = (due.placed, uploaded.log_start);
         let end = due.survivor.map(|it| it.0.next_offset().0);
         if !uploaded.objects.is_empty() || end.is_some_and(|it| it < log_start) {

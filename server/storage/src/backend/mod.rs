@@ -3,7 +3,8 @@
 //! The logs are in *volumes*: redb files of bounded size, of which one is *active* and the others are *sealed*. The
 //! *metadata database* has everything else, and the *extents* that say where each stretch of a log is. A transaction is one
 //! frame of the *write-ahead log*, and readers find its rows in the *memtable*. A *checkpoint* moves those rows to their tables.
-//! Large entries go straight to the active volume. [`Engine`] writes, [`Backend`] reads. See ADRs 0027, 0035 and 0048.
+//! Large entries go straight to the active volume. [`Engine`] and [`Committer`] write, [`Backend`] reads.
+//! See ADRs 0027, 0035 and 0048.
 
 mod census;
 mod engine;
@@ -24,14 +25,16 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, RwLock};
 
-pub(super) use engine::{COMMIT_MARKER_FILE, Engine, METADATA_FILE, MIRROR_FILE, Start};
+pub(super) use engine::{
+    COMMIT_MARKER_FILE, Committer, Engine, METADATA_FILE, MIRROR_FILE, Start, Urgency,
+};
 pub(super) use extents::check_extents;
 pub(super) use label::storage_of;
 pub(super) use leaves::Leaves;
 pub(super) use redb::{guarded, take_sync_time};
 pub(super) use single_file::SingleFile;
 pub(super) use transaction::Transaction;
-pub(super) use wal::{WAL_FILE, wal_bytes};
+pub(super) use wal::{WAL_FILE, large_bytes, wal_bytes};
 
 use super::keys::Table;
 use super::{Config, Error, Finding, Problem, Statistics};
@@ -109,7 +112,7 @@ pub(super) struct Backend {
     /// Bytes of the disk that the next checkpoint may take.
     checkpoint_bytes: AtomicU64,
     space: Mutex<Space>,
-    /// Whether the writer has still to look for space that can be freed, is freeing some, or has a checkpoint to finish.
+    /// Whether the writer has still to look for space that can be freed, or is freeing some.
     reclaims: AtomicBool,
 }
 

@@ -120,7 +120,7 @@ impl Transaction {
         rows
     }
 
-    fn put_chunks(&mut self) {
+    pub(super) fn put_chunks(&mut self) {
         for (key, pieces) in std::mem::take(&mut self.chunks) {
             self.set(Table::Chunks, key.into(), Some(pieces.concat().into()));
         }

@@ -1,10 +1,11 @@
-//! Commits go on beside a checkpoint, and a crash may come at any point of both.
+//! Commits go on beside a checkpoint or bulk, and a crash may come at any point of both.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::{FutureExt as _, future::select};
 use kelda_types::{CATALOG_GROUP, RaftGroupId};
 use redb::StorageBackend;
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard};
@@ -20,9 +21,10 @@ const WAL_BYTES: usize = 256 << 10;
 /// The entries that the checkpoint covers, and those with the ones beside it.
 const BEFORE: u64 = 3;
 const ALL: u64 = 6;
+const OTHER: RaftGroupId = RaftGroupId(8);
 const VOLUME: &str = "volume-00000001.redb";
 
-/// Stops a checkpoint's thread before it syncs a file.
+/// Stops the bulk thread before it syncs a file.
 #[derive(Debug, Default)]
 struct Gate {
     file: &'static str,
@@ -69,7 +71,7 @@ impl StorageBackend for Gated<File> {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        if std::thread::current().name() == Some("kelda-checkpoint") {
+        if std::thread::current().name() == Some("kelda-bulk") {
             self.1.reached.notify_one();
             drop(self.1.passage.blocking_lock());
         }
@@ -85,14 +87,17 @@ fn small(indexes: std::ops::Range<u64>) -> Vec<Entry> {
     entries(1, indexes, &[300])
 }
 
+fn large(indexes: std::ops::Range<u64>) -> Vec<Entry> {
+    entries(1, indexes, &[200_000])
+}
+
 /// Fills half of the log, in one transaction with what waits.
 async fn make_checkpoint_due(storage: &Storage) {
     let vote = payload(1, WAL_BYTES / 2).into();
     storage.group(CATALOG_GROUP).save_vote(vote).await.unwrap();
 }
 
-/// Writes the entries up to `end`. A checkpoint of the first ones is stuck at `file` until the guard is dropped.
-async fn stuck_at(file: &'static str, end: u64) -> (Disk, Storage, OwnedMutexGuard<()>) {
+fn gated_at(file: &'static str) -> (Disk, Storage, Arc<Gate>) {
     let (disk, gate) = (
         Disk::default(),
         Arc::new(Gate {
@@ -100,7 +105,6 @@ async fn stuck_at(file: &'static str, end: u64) -> (Disk, Storage, OwnedMutexGua
             ..Gate::default()
         }),
     );
-    let stuck = gate.passage.clone().lock_owned().await;
     let config = Config {
         volume_bytes: VOLUME_BYTES,
         ..config(None)
@@ -110,6 +114,13 @@ async fn stuck_at(file: &'static str, end: u64) -> (Disk, Storage, OwnedMutexGua
         ..hooks()
     };
     let storage = Storage::open_on(Gated(disk.clone(), gate.clone()), config, hooks).unwrap();
+    (disk, storage, gate)
+}
+
+/// Writes the entries up to `end`. A checkpoint of the first ones is stuck at `file` until the guard is dropped.
+async fn stuck_at(file: &'static str, end: u64) -> (Disk, Storage, OwnedMutexGuard<()>) {
+    let (disk, storage, gate) = gated_at(file);
+    let stuck = gate.passage.clone().lock_owned().await;
     let (group, before) = (storage.group(GROUP), small(0..BEFORE));
     append(&group, before.clone()).await.unwrap();
     group.apply(applied("a", rows(0, &before))).await.unwrap();
@@ -183,10 +194,7 @@ async fn a_long_frame_does_not_overwrite_those_from_beside_the_last_checkpoint()
 async fn what_changes_extents_comes_after_the_checkpoint() {
     for case in 0..3 {
         let (disk, storage, stuck) = stuck_at(VOLUME, BEFORE).await;
-        let (group, large) = (
-            storage.group(GROUP),
-            entries(1, BEFORE..BEFORE + 1, &[200_000]),
-        );
+        let (group, large) = (storage.group(GROUP), large(BEFORE..BEFORE + 1));
         let change = async {
             match case {
                 0 => group.purge(id(1, BEFORE - 1), Bytes::new()).await.unwrap(),
@@ -207,6 +215,88 @@ async fn what_changes_extents_comes_after_the_checkpoint() {
         };
         assert_starts_with(disk.after_kill(), &left).await;
     }
+}
+
+/// Large entries of [`OTHER`] are stuck at the sync of their volume until the guard is dropped, and [`GROUP`] has written beside them.
+async fn stuck_in_bulk() -> (Disk, Storage, OwnedMutexGuard<()>, impl Future<Output = ()>) {
+    let (disk, storage, gate) = gated_at(VOLUME);
+    let other = storage.group(OTHER);
+    fill(&other, &large(0..1)).await;
+    storage.reclaimed().await;
+    let _ = gate.reached.notified().now_or_never();
+    let stuck = gate.passage.clone().lock_owned().await;
+    let (appended, mut durable) = done();
+    other.append(large(1..2), appended).await.unwrap();
+    let beside = async {
+        gate.reached.notified().await;
+        let group = storage.group(GROUP);
+        fill(&group, &small(0..ALL)).await;
+        group.save_vote("vote".into()).await.unwrap();
+        assert_holds(&group, &small(0..ALL)).await;
+    };
+    let beside = tokio::time::timeout(Duration::from_secs(60), beside);
+    beside.await.expect("commits do not wait for a volume");
+    assert!(durable.try_recv().is_err());
+    (disk, storage, stuck, durable.map(drop))
+}
+
+#[tokio::test]
+async fn another_group_commits_while_the_sync_of_a_volume_is_blocked() {
+    let (disk, storage, stuck, _) = stuck_in_bulk().await;
+    assert_starts_with(disk.after_kill(), &small(0..ALL)).await;
+    // The group with the bulk keeps its order, and a flush waits for it.
+    let other = storage.group(OTHER);
+    let mut later = std::pin::pin!(select(
+        other.save_vote("vote".into()).boxed(),
+        storage.flush().boxed()
+    ));
+    assert!(futures::poll!(&mut later).is_pending());
+    storage.group(GROUP).save_vote("next".into()).await.unwrap();
+    assert!(futures::poll!(&mut later).is_pending());
+    drop(stuck);
+    later.await.factor_first().0.unwrap();
+    let after = open_on(&Disk::new(disk.after_kill(), None), VOLUME_BYTES);
+    assert_eq!(
+        unreadable_entries(&after.group(OTHER), &large(0..2)).await,
+        [0; 0]
+    );
+}
+
+#[tokio::test]
+async fn the_commits_beside_bulk_survive_a_power_loss_at_any_later_write() {
+    for call in 1.. {
+        let (disk, _storage, stuck, ended) = stuck_in_bulk().await;
+        disk.plan(Fault::Power(call));
+        drop(stuck);
+        ended.await;
+        let has_failed = disk.failed();
+        let image = disk.after_power_loss(&mut Random::new(call));
+        let after = open_on(&Disk::new(image, None), VOLUME_BYTES);
+        assert_holds(&after.group(GROUP), &small(0..ALL)).await;
+        let other = after.group(OTHER);
+        let end = other.load().await.unwrap().last.unwrap().index.0 + 1;
+        assert_eq!(unreadable_entries(&other, &large(0..end)).await, [0; 0]);
+        if !has_failed {
+            assert!(call > 3 && end == 2, "{end} entries after {call} writes");
+            break;
+        }
+    }
+}
+
+#[tokio::test]
+async fn other_groups_commit_while_a_purge_waits_for_a_checkpoint() {
+    let (_disk, storage, stuck) = stuck_at(VOLUME, BEFORE).await;
+    let group = storage.group(GROUP);
+    let mut purged = std::pin::pin!(group.purge(id(1, 0), Bytes::new()));
+    assert!(futures::poll!(&mut purged).is_pending());
+    let other = storage.group(OTHER);
+    let beside = tokio::time::timeout(Duration::from_secs(60), append(&other, small(0..1)));
+    beside
+        .await
+        .expect("it does not wait for the purge")
+        .unwrap();
+    drop(stuck);
+    purged.await.unwrap();
 }
 
 #[tokio::test]

@@ -1,5 +1,5 @@
-//! Power losses and failing disks at random moments. After each, storage must hold what it held after some prefix of
-//! the operations, and every acknowledged one lies in that prefix.
+//! Power losses and failing disks at random moments. After each, each group must hold what it held after some prefix of
+//! its operations, and every acknowledged one lies in that prefix.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use futures::future::try_join3;
-use kelda_types::{CATALOG_GROUP, RaftGroupId};
+use kelda_types::RaftGroupId;
 
 use super::disk::{Disk, Fault, Random};
 use super::model::{Act, GROUPS, Model, observe_all};
@@ -20,21 +20,38 @@ type Waiting = Pin<Box<dyn Future<Output = Result<(), Error>>>>;
 struct Life {
     /// What storage held at the start and after each operation.
     history: Vec<Vec<Model>>,
-    /// Operations up to this one are acknowledged.
-    acknowledged: usize,
+    /// For each group: its operations up to this one are acknowledged.
+    acknowledged: [usize; GROUPS as usize],
+}
+
+impl Life {
+    /// The states that each group may have afterwards.
+    fn possible(&self) -> Vec<Vec<Model>> {
+        let of = |(at, from): (usize, &usize)| {
+            self.history[*from..]
+                .iter()
+                .map(|it| it[at].clone())
+                .collect()
+        };
+        self.acknowledged.iter().enumerate().map(of).collect()
+    }
 }
 
 /// The callbacks record their notifications here.
 #[derive(Default)]
 struct Notifications {
-    acknowledged: AtomicUsize,
+    acknowledged: [AtomicUsize; GROUPS as usize],
     failed: AtomicBool,
     after_failure: AtomicBool,
 }
 
 impl Notifications {
-    fn acknowledge(&self, operation: usize) {
-        self.acknowledged.fetch_max(operation, Ordering::SeqCst);
+    fn acknowledge(&self, group: RaftGroupId, operation: usize) {
+        self.acknowledged[group.0 as usize].fetch_max(operation, Ordering::SeqCst);
+    }
+
+    fn acknowledge_all(&self, operation: usize) {
+        (0..GROUPS).for_each(|group| self.acknowledge(RaftGroupId(group), operation));
     }
 }
 
@@ -47,6 +64,7 @@ async fn submit(
     number: usize,
     notifications: Arc<Notifications>,
 ) -> Option<Waiting> {
+    let id = group.id();
     let mut waiting: Waiting = match act {
         Act::Append(entries) => {
             let done = Box::new(move |result: Result<(), Error>| {
@@ -56,7 +74,7 @@ async fn submit(
                     notifications
                         .after_failure
                         .fetch_or(failed, Ordering::SeqCst);
-                    notifications.acknowledge(number);
+                    notifications.acknowledge(id, number);
                 }
             });
             let _ = group.append(entries, done).await;
@@ -83,13 +101,15 @@ async fn submit(
     };
     match futures::poll!(waiting.as_mut()) {
         std::task::Poll::Ready(result) => {
-            result.is_ok().then(|| notifications.acknowledge(number));
+            result
+                .is_ok()
+                .then(|| notifications.acknowledge(id, number));
             None
         }
         std::task::Poll::Pending => Some(Box::pin(async move {
             let result = waiting.await;
             if result.is_ok() {
-                notifications.acknowledge(number);
+                notifications.acknowledge(id, number);
             }
             result
         })),
@@ -138,12 +158,14 @@ async fn live(
         assert!(disk.failed());
         return None;
     };
-    assert!(
-        before.contains(&found),
-        "found {found:#?} instead of one of {} states, the first being {:#?}",
-        before.len(),
-        before.first(),
-    );
+    for (found, before) in found.iter().zip(before) {
+        assert!(
+            before.contains(found),
+            "found {found:#?} instead of one of {} states, the first being {:#?}",
+            before.len(),
+            before.first(),
+        );
+    }
     let mut history = vec![found];
     let mut waiting = Vec::new();
     for number in 1..=(10 + random.below(40) as usize) {
@@ -162,10 +184,10 @@ async fn live(
             }
         }
         if random.chance(10) && storage.flush().await.is_ok() {
-            notifications.acknowledge(number);
+            notifications.acknowledge_all(number);
         }
         if random.chance(5) && storage.drop_caches().await.is_ok() {
-            notifications.acknowledge(number);
+            notifications.acknowledge_all(number);
         }
         if random.chance(3) {
             storage.reclaimed().await;
@@ -180,10 +202,13 @@ async fn live(
     if random.chance(30) {
         // Ended in order, unless the fault comes now.
         if storage.close().await.is_ok() {
-            notifications.acknowledge(history.len() - 1);
+            notifications.acknowledge_all(history.len() - 1);
         }
     }
-    let acknowledged = notifications.acknowledged.load(Ordering::SeqCst);
+    let acknowledged = notifications
+        .acknowledged
+        .each_ref()
+        .map(|it| it.load(Ordering::SeqCst));
     assert!(!notifications.after_failure.load(Ordering::SeqCst));
     Some(Life {
         history,
@@ -195,14 +220,14 @@ async fn several_lives(seed: u64, fault: fn(u64) -> Fault) {
     let mut random = Random::new(seed);
     let mut serial = 0;
     let mut disk = Disk::default();
-    let mut possible = vec![vec![Model::default(); GROUPS as usize]];
+    let mut possible = vec![vec![Model::default()]; GROUPS as usize];
     let mut made = false;
     for _ in 0..4 {
         let range = [20, 100, 400, 1500][random.below(4) as usize];
         let fault = fault(1 + random.below(range));
         disk.plan(fault);
-        if let Some(mut life) = live(&disk, &mut random, &possible, &mut serial).await {
-            possible = life.history.split_off(life.acknowledged);
+        if let Some(life) = live(&disk, &mut random, &possible, &mut serial).await {
+            possible = life.possible();
             made = true;
         }
         disk = match fault {
@@ -266,6 +291,8 @@ async fn a_disk_that_cannot_be_read_at_all_ends_storage_once() {
     }
     let read = group.read(index(0), END, 1).await;
     assert!(matches!(read, Err(Error::Read(_))), "{read:?}");
+    // The bulk thread now tries to replace the volume. Meanwhile it could begin the checkpoint before the vote has its answer.
+    storage.reclaimed().await;
     assert_eq!(
         notifications.load(Ordering::SeqCst),
         0,
@@ -280,12 +307,14 @@ async fn a_disk_that_cannot_be_read_at_all_ends_storage_once() {
     }
     let read = group.read(index(0), END, 1).await;
     assert!(matches!(read, Err(Error::Failed(_))), "{read:?}");
+    // Both threads have ended after this.
+    storage.close().await.unwrap_err();
     assert_eq!(notifications.load(Ordering::SeqCst), 1);
 }
 
 /// Large entries go to the volume before their transaction is decided, but must not replace others there.
 #[tokio::test]
-async fn entries_that_are_replaced_beside_a_change_of_the_catalog_are_all_old_or_all_new() {
+async fn entries_that_are_replaced_in_one_transaction_are_all_old_or_all_new() {
     let (old, new) = (entries(1, 0..4, &[40_000]), entries(2, 2..3, &[40_000]));
     let replaced = [&old[..2], &new].concat();
     for call in 1.. {
@@ -299,20 +328,20 @@ async fn entries_that_are_replaced_beside_a_change_of_the_catalog_are_all_old_or
             ..config(None)
         };
         let storage = Storage::open_on(disk.clone(), config, hooks).unwrap();
-        let (group, catalog) = (storage.group(GROUP), storage.group(CATALOG_GROUP));
+        let group = storage.group(GROUP);
         append(&group, old.clone()).await.unwrap();
-        catalog.save_vote("first".into()).await.unwrap();
+        group.save_vote("first".into()).await.unwrap();
         storage.reclaimed().await;
         disk.plan(Fault::Power(call));
         let all = try_join3(
             group.truncate(index(2)),
             append(&group, new.clone()),
-            catalog.save_vote("second".into()),
+            group.save_vote("second".into()),
         );
         let is_acknowledged = in_one_transaction(&storage, all).await.is_ok();
         let image = disk.after_power_loss(&mut Random::new(call));
         let after = open_on(&Disk::new(image, None), 4 << 20);
-        let vote = after.group(CATALOG_GROUP).load().await.unwrap().vote;
+        let vote = after.group(GROUP).load().await.unwrap().vote;
         let is_new = vote.unwrap() == "second";
         assert!(is_new || !is_acknowledged, "call {call}");
         let group = after.group(GROUP);

@@ -134,13 +134,14 @@ pub(super) async fn hold_writer(storage: &Storage) -> mpsc::SyncSender<()> {
         let _ = held.send(());
         let _ = released.recv();
     });
-    let submitted = storage.handles[0].submit(None, 0, Some(hold), |_, _, _| Ok(()));
-    submitted.await.unwrap();
+    let handle = &storage.handles[0];
+    let operation = handle.reserve(None, 0, Some(hold)).await.unwrap();
+    assert!(handle.shared.queue.push(operation).is_ok());
     is_held.await.unwrap();
     release
 }
 
-/// Makes one transaction of all that `work` submits before it first waits.
+/// Makes one transaction of all that `work` submits for one group before it first waits.
 pub(super) async fn in_one_transaction<T>(storage: &Storage, work: impl Future<Output = T>) -> T {
     let held = hold_writer(storage).await;
     let mut work = std::pin::pin!(work);

@@ -31,15 +31,21 @@ impl Idle {
         Some(due.saturating_duration_since(Instant::now()))
     }
 
+    /// Notes the last transaction. Returns whether no checkpoint was planned before it.
+    pub(super) fn note(&mut self, commit_sequence: u64, now: Instant) -> bool {
+        if std::mem::replace(&mut self.commit_sequence, commit_sequence) == commit_sequence {
+            return false;
+        }
+        let deadline = *self.deadline.get_or_insert(now + DELAY_MAX);
+        self.due.replace(deadline.min(now + IDLE_AFTER)).is_none()
+    }
+
     /// Notes the last transaction and the last checkpoint, and says once that another checkpoint is due.
     pub(super) fn is_due(&mut self, commit_sequence: u64, checkpoint: u64, now: Instant) -> bool {
         if std::mem::replace(&mut self.checkpoint, checkpoint) != checkpoint {
             self.deadline = None;
         }
-        if std::mem::replace(&mut self.commit_sequence, commit_sequence) != commit_sequence {
-            let deadline = *self.deadline.get_or_insert(now + DELAY_MAX);
-            self.due = Some(deadline.min(now + IDLE_AFTER));
-        }
+        self.note(commit_sequence, now);
         let is_due = self.due.take_if(|due| *due <= now).is_some();
         self.deadline.take_if(|_| is_due);
         is_due

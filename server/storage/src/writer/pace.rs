@@ -1,6 +1,6 @@
 //! When the next step of reclaiming space is due, and how much it may copy.
 //!
-//! Steps are small and leave pauses, so that a commit seldom waits for one, and never for long. Under load they grow with
+//! Steps are small and leave pauses, so that bulk seldom waits for one, and never for long. Under load they grow with
 //! what is written, so that reclaiming keeps up.
 
 use std::time::Duration;

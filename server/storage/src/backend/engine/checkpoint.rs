@@ -4,16 +4,17 @@
 //! write-ahead log again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Engine, METADATA_FILE, MIRROR_FILE};
+use super::{Commits, Engine, METADATA_FILE, MIRROR_FILE};
 use crate::Error;
-use crate::backend::Transaction;
 use crate::backend::transaction::LogRow;
 use crate::backend::view::View;
 use crate::backend::wal::{Change, WAL_FILE};
-use crate::directory::PAGE_BYTES;
+use crate::backend::{Transaction, guarded};
+use crate::directory::{PAGE_BYTES, Pacer};
 use crate::keys::{Place, Table};
 
 /// Bytes of the disk for a byte of a row, at most: a leaf may be half empty, and the metadata have a mirror.
@@ -30,7 +31,7 @@ pub(super) struct Pending {
     places: BTreeSet<Place>,
     /// The places with new records.
     partitions: BTreeSet<Place>,
-    /// Commits wait for the next checkpoint: a frame has used up its parity, or the last checkpoint hit damage.
+    /// Commits wait for the next checkpoint: a frame has used up its parity.
     pub(super) is_urgent: bool,
 }
 
@@ -52,7 +53,7 @@ impl Pending {
     }
 }
 
-impl Engine {
+impl Commits {
     /// Others may fill the disk at any time, so a checkpoint is put off only while the reserves could take it.
     pub(super) fn may_grow_log(&self) -> bool {
         self.backend
@@ -62,7 +63,7 @@ impl Engine {
     }
 
     /// Whether the frames are mostly padding. A busy writer has fuller ones, and needs its checkpoints at full speed.
-    pub(super) fn is_load_light(&self) -> bool {
+    fn is_load_light(&self) -> bool {
         self.pending.bytes < self.wal.used_bytes() / 2
     }
 
@@ -70,62 +71,36 @@ impl Engine {
     pub(super) fn spare_bytes(&self) -> u64 {
         let free_bytes = self.backend.databases.reserve.free_bytes();
         free_bytes
-            .saturating_sub(self.config.free_floor_bytes)
+            .saturating_sub(self.free_floor_bytes)
             .saturating_sub(self.pending.checkpoint_bytes())
     }
 
-    /// The commit sequence number of the last transaction that a checkpoint covers.
-    pub(crate) fn last_checkpoint(&self) -> u64 {
-        self.metadata.ledger.commit_sequence
+    /// Commits wait for a checkpoint that might take the disk below its floor, or that writes the only copy of the metadata.
+    pub(super) fn may_run_beside_checkpoint(&self) -> bool {
+        self.view.mirror.is_some() && self.spare_bytes() > 0
     }
 
-    fn has_changes(&self) -> bool {
-        self.view.version > self.last_checkpoint()
-    }
-
-    /// Makes a checkpoint that the log does not need yet, unless the disk is short of space.
-    pub(crate) fn checkpoint_early(&mut self, may_spawn: bool) -> Result<(), Error> {
-        self.finish_checkpoint()?;
-        // In a directory that was deleted it would save nothing, and end the process.
-        let directory = &self.backend.databases.directory;
-        let is_deleted = [METADATA_FILE, MIRROR_FILE].map(|it| directory.size(it).is_err());
-        if !self.has_changes() || self.spare_bytes() == 0 || is_deleted == [true; 2] {
-            Ok(())
-        } else if self.metadata.is_mirrored() && self.has_room_for_checkpoint() {
-            self.begin_checkpoint(may_spawn)
-        } else {
-            self.checkpoint_if_room()
-        }
-    }
-
-    /// Deals with a log that is half full, if possible without making commits wait.
-    pub(super) fn relieve_log(&mut self, may_spawn: bool) -> Result<(), Error> {
-        let spare_bytes = self.spare_bytes();
-        if spare_bytes == 0 || !self.metadata.is_mirrored() || !self.has_room_for_checkpoint() {
-            self.checkpoint_if_room()
-        } else if self.may_grow_log()
-            && self
-                .wal
-                .grow_for(self.pending.partitions.len(), spare_bytes)?
+    /// Grows the log instead of making a checkpoint, if that is worth it. Says whether it did.
+    fn grow_log(&mut self) -> Result<bool, Error> {
+        if !self.may_run_beside_checkpoint()
+            || !self.may_grow_log()
+            || !self.has_room_for_checkpoint()
         {
+            return Ok(false);
+        }
+        let (partitions, spare_bytes) = (self.pending.partitions.len(), self.spare_bytes());
+        let has_grown = self.wal.grow_for(partitions, spare_bytes);
+        let has_grown = self.note_failure(has_grown)?;
+        if has_grown {
             // As at a start: the zeros are in large folios.
             self.backend.databases.directory.evict(WAL_FILE);
-            Ok(())
-        } else if self.wal.is_nearly_full() {
-            self.checkpoint_if_room()
-        } else {
-            self.begin_checkpoint(may_spawn)
         }
+        Ok(has_grown)
     }
 
     /// Without room the log goes on, since a writer that waits for space could not take the deletion that frees it.
-    pub(super) fn checkpoint_if_room(&mut self) -> Result<(), Error> {
-        self.finish_checkpoint()?;
-        if !self.has_changes() || !self.has_room_for_checkpoint() {
-            return Ok(());
-        }
-        let transaction = self.with_volume(&mut |transaction| Ok(log_rows(&transaction.view)))?;
-        self.end_checkpoint(transaction)
+    fn can_checkpoint(&mut self) -> bool {
+        self.view.version > self.ledger.commit_sequence && self.has_room_for_checkpoint()
     }
 
     fn has_room_for_checkpoint(&mut self) -> bool {
@@ -154,31 +129,112 @@ impl Engine {
         };
         room >= (self.pending.checkpoint_bytes() + scattered) / part
     }
+}
 
-    /// `transaction` has the extents of the rows of logs, which are in their volume.
+impl Engine {
+    /// The commit sequence number of the last transaction that a checkpoint covers.
+    pub(crate) fn last_checkpoint(&self) -> u64 {
+        self.metadata.ledger.commit_sequence
+    }
+
+    /// Makes a checkpoint that the log does not need yet, unless the disk is short of space.
+    pub(crate) fn checkpoint_early(&mut self, pacer: &dyn Fn() -> Pacer) -> Result<(), Error> {
+        // In a directory that was deleted it would save nothing, and end the process.
+        let directory = &self.backend.databases.directory;
+        let is_deleted = [METADATA_FILE, MIRROR_FILE].map(|it| directory.size(it).is_err());
+        if self.commits.lock().spare_bytes() == 0 || is_deleted == [true; 2] {
+            return Ok(());
+        }
+        self.checkpoint_gently(pacer)
+    }
+
+    /// Makes a checkpoint or grows the log, if that is due.
+    pub(super) fn relieve_log(&mut self, pacer: &dyn Fn() -> Pacer) -> Result<(), Error> {
+        let mut commits = self.commits.lock();
+        let is_due = commits.pending.is_urgent
+            || commits.wal.is_half_full(commits.may_grow_log()) && !commits.grow_log()?;
+        drop(commits);
+        match is_due {
+            true => self.checkpoint_gently(pacer),
+            false => Ok(()),
+        }
+    }
+
+    /// As [`Engine::checkpoint_if_room`], and paced while the load is light and no commit is about to wait for it.
+    fn checkpoint_gently(&mut self, pacer: &dyn Fn() -> Pacer) -> Result<(), Error> {
+        let commits = self.commits.lock();
+        let is_paced = commits.is_load_light()
+            && commits.may_run_beside_checkpoint()
+            && !commits.pending.is_urgent
+            && !commits.wal.is_filling_up();
+        // Within the turn, so that the next commit finds the patience that it may have to end.
+        let pacer = is_paced.then(pacer);
+        drop(commits);
+        match pacer {
+            Some(pacer) => pacer.run(|| self.checkpoint_if_room()),
+            None => self.checkpoint_if_room(),
+        }
+    }
+
+    pub(super) fn checkpoint_if_room(&mut self) -> Result<(), Error> {
+        if !self.commits.lock().can_checkpoint() {
+            return Ok(());
+        }
+        let mut is_new = false;
+        loop {
+            let mut transaction = self.begin_checkpoint();
+            let rows = log_rows(&self.view);
+            let weight = guarded(|| self.cover(&mut transaction, &rows));
+            let weight = weight.map_err(Error::into_failed)?;
+            if rows.is_empty() || self.store(&rows, weight, is_new)? {
+                return self.end_checkpoint(transaction);
+            }
+            // The checkpoint has to cover the transactions that make the new volume, so it begins again.
+            self.commits.lock().later = None;
+            drop(transaction);
+            self.replace_active()?;
+            is_new = true;
+        }
+    }
+
+    /// Fixes the transactions that a checkpoint covers as [`Engine::view`], and returns their changes to the metadata.
+    pub(super) fn begin_checkpoint(&mut self) -> Transaction {
+        let mut commits = self.commits.lock();
+        commits.wal.freeze();
+        commits.later = Some(BTreeMap::new());
+        self.view = commits.view.clone();
+        drop(commits);
+        // Later commits add versions to the shared memtable, so the new extents need another.
+        let mut transaction = Transaction::after(&self.view);
+        transaction.view.memtable = Arc::default();
+        for (table, key, value) in metadata_rows(&self.view) {
+            transaction.set(table, key, value);
+        }
+        transaction
+    }
+
+    /// Commits the checkpoint, and keeps only the transactions after it, in memory and in the log. `transaction` has the
+    /// extents of the rows of logs, which are in their volume.
     pub(super) fn end_checkpoint(&mut self, mut transaction: Transaction) -> Result<(), Error> {
         transaction.settle();
         self.metadata
             .write(self.view.version, &metadata_rows(&transaction.view))?;
-        // Readers of the old memtable never see the transaction: their version is older.
         transaction.keep();
-        self.wal.freeze();
-        self.resume_after_checkpoint(BTreeMap::new())
-    }
-
-    /// Keeps only the transactions that came after the checkpoint, in memory and in the log.
-    pub(super) fn resume_after_checkpoint(
-        &mut self,
-        later: BTreeMap<u64, Vec<Change>>,
-    ) -> Result<(), Error> {
-        let partitions = self.pending.partitions.len();
-        let old = std::mem::take(&mut self.view.memtable);
-        self.pending = fill_memtable(&mut self.view, later);
-        self.publish();
-        self.checkpointer.discard(old);
+        self.let_others_commit();
+        // Freeing the rows of a large memtable takes milliseconds, so that comes after the turn.
+        let _old = self.view.memtable.clone();
+        let mut commits = self.commits.lock();
+        let partitions = commits.pending.partitions.len();
+        let later = commits.later.take().unwrap_or_default();
+        commits.view.memtable = Arc::default();
+        commits.pending = fill_memtable(&mut commits.view, later);
+        self.share_snapshots(&mut commits);
+        commits.publish();
+        self.view = commits.view.clone();
         // It may have filled the disk.
         self.backend.set_reclaims(true);
-        self.wal.release(partitions)
+        let released = commits.wal.release(partitions);
+        commits.note_failure(released)
     }
 }
 
@@ -196,7 +252,7 @@ pub(super) fn fill_memtable(view: &mut View, transactions: BTreeMap<u64, Vec<Cha
 }
 
 /// The rows of the memtable that belong in the metadata database.
-pub(super) fn metadata_rows(view: &View) -> Vec<Change> {
+fn metadata_rows(view: &View) -> Vec<Change> {
     let rows = changed(view, &Table::METADATA);
     rows.filter(|(table, key, _)| table.place_in_volumes(key).is_none())
         .collect()

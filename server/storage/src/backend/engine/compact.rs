@@ -1,9 +1,8 @@
 //! Shrinks the metadata database and its mirror when most of their rows have gone, as after a burst of idempotency keys.
 
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
-use kelda_types::lock::{Locked as _, Shared as _};
+use kelda_types::lock::Shared as _;
 
 use super::{Engine, METADATA_FILE};
 use crate::Error;
@@ -18,13 +17,12 @@ const LIVE_PART: u64 = 8;
 const FREED_PART: u64 = 64;
 
 impl Engine {
-    /// Commits wait meanwhile, and reads go on.
+    /// Reads and small commits go on meanwhile.
     pub(super) fn compact_metadata(&mut self) -> Result<(), Error> {
         let databases = &self.backend.databases;
         let file_bytes = databases.size(METADATA_FILE);
         let is_due = file_bytes >= FILE_BYTES_MIN
             && self.metadata.freed_bytes >= file_bytes / FREED_PART
-            && self.background.is_none()
             && self.metadata.is_mirrored()
             // Pages may move into holes of the files.
             && databases.reserve.free_bytes() >= file_bytes / 2;
@@ -40,8 +38,11 @@ impl Engine {
             let Some(unread) = self.metadata.swap().map_err(Error::into_failed)? else {
                 break;
             };
-            (self.view.metadata, self.view.mirror) = (self.metadata.snapshot(), None);
-            *self.backend.view.locked() = Some(Arc::new(self.view.clone()));
+            let mut commits = self.commits.lock();
+            (commits.view.metadata, commits.view.mirror) = (self.metadata.snapshot(), None);
+            commits.publish();
+            self.view = commits.view.clone();
+            drop(commits);
             // Reads that began with the former view.
             drop(self.backend.gate.writing());
             unread.compact().map_err(Error::into_failed)?;

@@ -15,7 +15,7 @@ use crate::backend::label::Identity;
 use crate::backend::redb::{Database, Databases, Verify};
 use crate::backend::volumes::{Usage, VolumeId};
 use crate::backend::wal::{Replay, changes};
-use crate::backend::{Transaction, all, get};
+use crate::backend::{all, get};
 use crate::directory::Overlay;
 use crate::findings::{Findings, Problem};
 use crate::keys::{CENSUS_KEY, KEYS_END, LEDGER_KEY, Table};
@@ -105,7 +105,7 @@ impl Format6 {
 impl Engine {
     /// The memtable has the rows of the journal.
     pub(super) fn convert(&mut self, old: Format6) -> Result<(), Error> {
-        let mut transaction = Transaction::after(&self.view);
+        let mut transaction = self.begin_checkpoint();
         self.metadata
             .ledger
             .identity

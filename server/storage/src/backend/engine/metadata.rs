@@ -10,6 +10,7 @@ use crate::backend::volumes::VolumeId;
 use crate::backend::wal::Change;
 use crate::backend::{Order, Read as _};
 use crate::keys::{CENSUS_KEY, FORMAT_KEY, KEYS_END, LEDGER_KEY, Table};
+use crate::reserve::without_waiting;
 use crate::{Error, FORMAT_VERSION, rows};
 
 /// Name of its file.
@@ -172,10 +173,7 @@ impl Metadata {
             }
             return Ok(());
         }
-        match databases
-            .reserve
-            .without_waiting(|| self.copy_to(databases, name))
-        {
+        match without_waiting(|| self.copy_to(databases, name)) {
             Ok(mirror) => self.mirror = Mirror::Current(Arc::new(mirror)),
             Err(Error::NoDescriptor) => {}
             Err(error) if error.is_out_of_space() => {}

@@ -1,8 +1,8 @@
-//! Everything that writes to the files. One thread owns it, and lends the databases to another for a checkpoint.
+//! Everything that writes to the files. The [`Engine`] owns the databases, and shares the write-ahead log with a [`Committer`].
 
-mod background;
 mod checkpoint;
 mod commit_marker;
+mod commits;
 mod compact;
 mod format_6;
 mod metadata;
@@ -16,20 +16,19 @@ mod start;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use kelda_types::lock::{Locked as _, Shared as _};
+use parking_lot::FairMutex;
 
 use super::view::View;
 use super::volumes::{Usage, VolumeId};
-use super::wal::Wal;
-use super::{Backend, Transaction, guarded};
+use super::{Backend, Transaction, guarded, large_bytes};
+use crate::directory::Pacer;
 use crate::keys::Place;
 use crate::{Config, Error};
-use background::{Background, Checkpointer};
-use checkpoint::Pending;
 pub(crate) use commit_marker::COMMIT_MARKER_FILE;
-use commit_marker::{CommitMarker, Reached};
+use commits::Commits;
+pub(crate) use commits::{Committer, Urgency};
 use metadata::Metadata;
 pub(crate) use metadata::{METADATA_FILE, MIRROR_FILE};
 use open_volumes::{Open, Role};
@@ -40,24 +39,24 @@ pub(crate) use start::Start;
 /// After any other, nothing of the transaction is there, and others may follow.
 pub(crate) struct Engine {
     backend: Arc<Backend>,
-    /// What was committed last. Before the databases, whose snapshots must end first.
+    /// Before the databases, whose snapshots must end first. So must the [`Committer`].
+    commits: Arc<FairMutex<Commits>>,
+    /// As of its own last commit or checkpoint. Nobody else changes extents and volumes, so it has the newest of those.
     view: View,
     metadata: Metadata,
-    wal: Wal,
     /// The volume that new rows go to. It is made when the first ones come.
     active: Option<Open>,
     /// The volume that rewritten rows go to. They have outlived their neighbours, so they are kept apart from new ones.
     cold: Option<Open>,
-    pending: Pending,
-    background: Option<Background>,
-    checkpointer: Checkpointer,
-    commit_marker: CommitMarker,
     rewrite: Option<Rewrite>,
     /// Volumes that could not be rewritten, with the usage that they had then.
     stuck: BTreeMap<VolumeId, Usage>,
     /// Places whose rows were found damaged although they did not ask for them.
     suspects: Vec<(Place, Error)>,
     config: Config,
+    /// A simulation has no second thread, so it commits from here while the engine writes a database.
+    #[cfg(feature = "simulation")]
+    pub(crate) meanwhile: Option<Box<dyn Fn() + Send>>,
 }
 
 impl Engine {
@@ -65,22 +64,37 @@ impl Engine {
         &self.backend
     }
 
+    pub(crate) fn committer(&self) -> Committer {
+        Committer(self.commits.clone())
+    }
+
     /// Runs `work` in a transaction and makes it durable: with one sync, or two if it has large entries. `work` may run
-    /// several times.
+    /// several times, and the [`Committer`] must not write to its places meanwhile.
     pub(crate) fn write(
         &mut self,
         work: &mut dyn FnMut(&mut Transaction) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        self.backend
-            .databases
-            .reserve
-            .prepare_for(self.pending.checkpoint_bytes());
-        let large_bytes = self.wal.large_bytes();
-        let transaction = self.with_volume(&mut |transaction| {
-            work(transaction)?;
-            Ok(transaction.take_large_entries(large_bytes))
-        })?;
-        self.commit(transaction)
+        let shared = self.commits.clone();
+        let (mut is_stored, mut is_new) = (false, false);
+        loop {
+            let mut commits = shared.lock();
+            let mut transaction = commits.begin();
+            let (rows, weight) = guarded(|| {
+                work(&mut transaction)?;
+                let rows = transaction.take_large_entries(large_bytes(&self.config));
+                self.cover(&mut transaction, &rows).map(|it| (rows, it))
+            })?;
+            if rows.is_empty() || is_stored {
+                return self.commit(&mut commits, transaction);
+            }
+            // Other commits go on while the volume takes the rows. Then `work` runs again, after them.
+            drop((transaction, commits));
+            is_stored = self.store(&rows, weight, is_new)?;
+            if !is_stored {
+                self.replace_active()?;
+                is_new = true;
+            }
+        }
     }
 
     /// Makes a transaction of the engine's own, which has no entries. All groups depend on it, so any error is final.
@@ -88,62 +102,49 @@ impl Engine {
         &mut self,
         work: impl FnOnce(&mut Transaction) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        assert!(self.background.is_none(), "a checkpoint owns the volumes");
-        let mut transaction = Transaction::after(&self.view);
+        let shared = self.commits.clone();
+        let mut commits = shared.lock();
+        let mut transaction = Transaction::after(&commits.view);
         guarded(|| work(&mut transaction)).map_err(Error::into_failed)?;
-        self.commit(transaction)
+        self.commit(&mut commits, transaction)
     }
 
-    fn commit(&mut self, mut transaction: Transaction) -> Result<(), Error> {
-        let version = transaction.view.version;
-        let ledger = self.metadata.ledger;
-        let checkpoint = (ledger.identity.storage, ledger.commit_sequence);
-        self.wal.append(checkpoint, version, transaction.settle())?;
-        self.view.version = version;
-        if transaction.frees {
-            self.backend.set_reclaims(true);
-        }
-        let changes = transaction.keep();
-        self.pending.count(&changes);
-        if let Some(background) = &mut self.background {
-            background.later.insert(version, changes);
-        }
-        self.publish();
+    fn commit(&mut self, commits: &mut Commits, transaction: Transaction) -> Result<(), Error> {
+        assert!(commits.later.is_none(), "a checkpoint owns the extents");
+        self.share_snapshots(commits);
+        commits.commit(transaction)?;
+        self.view = commits.view.clone();
         Ok(())
     }
 
-    /// Publishes the committed state to the commit marker and to the readers.
+    /// Lets transactions and readers see the databases as they are now.
     fn publish(&mut self) {
-        self.commit_marker.note(Reached {
-            commit_sequence: self.view.version,
-            generation: self.metadata.ledger.generation,
-        });
-        self.view.active = self.active.as_ref().map(Open::snapshot);
-        self.view.cold = self.cold.as_ref().map(Open::snapshot);
-        self.view.metadata = self.metadata.snapshot();
-        // A checkpoint may have moved the mirror ahead of this view.
-        if self.background.is_none() {
-            self.view.mirror = self.metadata.mirror_snapshot();
-        }
-        let backend = &self.backend;
-        *backend.view.locked() = Some(Arc::new(self.view.clone()));
-        backend
-            .commit_sequence
-            .store(self.view.version, Ordering::Release);
-        backend
-            .checkpoint_bytes
-            .store(self.pending.checkpoint_bytes(), Ordering::Release);
+        let mut commits = self.commits.lock();
+        self.share_snapshots(&mut commits);
+        commits.publish();
+        self.view = commits.view.clone();
+    }
+
+    fn share_snapshots(&self, commits: &mut Commits) {
+        commits.ledger = self.metadata.ledger;
+        commits.view.active = self.active.as_ref().map(Open::snapshot);
+        commits.view.cold = self.cold.as_ref().map(Open::snapshot);
+        commits.view.metadata = self.metadata.snapshot();
+        commits.view.mirror = self.metadata.mirror_snapshot();
+    }
+
+    /// Marks a moment at which the other thread may commit.
+    #[cfg_attr(
+        not(feature = "simulation"),
+        expect(clippy::unused_self, reason = "only a simulation has the hook")
+    )]
+    fn let_others_commit(&self) {
+        #[cfg(feature = "simulation")]
+        self.meanwhile.iter().for_each(|commit| commit());
     }
 
     /// Makes a checkpoint and seals the active volume, if that is due. The writer calls this after the callbacks.
-    pub(crate) fn tidy(&mut self, may_spawn: bool) -> Result<(), Error> {
-        if let Some(background) = &mut self.background {
-            background.patience.take_if(|_| self.wal.is_filling_up());
-            if !background.poll() && !self.wal.is_nearly_full() {
-                return Ok(());
-            }
-        }
-        self.finish_checkpoint()?;
+    pub(crate) fn tidy(&mut self, pacer: &dyn Fn() -> Pacer) -> Result<(), Error> {
         let volume_bytes = self.config.volume_bytes;
         let is_full = |engine: &Self| {
             engine
@@ -152,10 +153,9 @@ impl Engine {
                 .is_some_and(|it| it.written >= volume_bytes)
         };
         // Before a seal, so that offset rows are in the volume of their entries.
-        if is_full(self) || self.pending.is_urgent {
-            self.checkpoint_if_room()?;
-        } else if self.wal.is_half_full(self.may_grow_log()) {
-            self.relieve_log(may_spawn)?;
+        match is_full(self) {
+            true => self.checkpoint_if_room()?,
+            false => self.relieve_log(pacer)?,
         }
         match is_full(self) {
             true => self.seal(Role::Active),
@@ -176,7 +176,7 @@ impl Engine {
         self.seal(Role::Cold)?;
         // The seals are transactions, too.
         self.checkpoint_if_room()?;
-        self.wal.erase()?;
+        self.commits.lock().wal.erase()?;
         self.end_reads();
         self.metadata.close()
     }
@@ -193,9 +193,6 @@ impl Drop for Engine {
     fn drop(&mut self) {
         // redb writes when its databases are dropped.
         self.backend.stop_waiting();
-        if let Some(background) = self.background.take() {
-            background.abandon();
-        }
         self.end_reads();
     }
 }

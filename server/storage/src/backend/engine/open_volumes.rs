@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use kelda_types::lock::{Locked as _, Shared as _};
+use kelda_types::lock::Shared as _;
 
 use super::Engine;
 use crate::Error;
@@ -13,8 +13,9 @@ use crate::backend::label::LABEL_AT;
 use crate::backend::redb::{Commit, Database, Snapshot};
 use crate::backend::transaction::LogRow;
 use crate::backend::volumes::{Usage, VolumeId};
-use crate::backend::{Transaction, get, guarded};
+use crate::backend::{Transaction, get};
 use crate::keys::{Table, WRITTEN_KEY};
+use crate::reserve::without_waiting;
 
 /// A cache that is only this part full is not worth the syncs that free it.
 const KEPT_CACHE_PART: usize = 32;
@@ -105,42 +106,44 @@ impl Engine {
         roles.find_map(|(role, open)| (open.as_ref()?.id == id).then_some(role))
     }
 
-    /// Runs `work` in a transaction, writes the rows that it returns to the active volume, and adds their extents.
-    pub(super) fn with_volume(
-        &mut self,
-        work: &mut dyn FnMut(&mut Transaction) -> Result<Vec<LogRow>, Error>,
-    ) -> Result<Transaction, Error> {
-        let mut is_new = false;
-        loop {
-            let mut transaction = Transaction::after(&self.view);
-            let rows = guarded(|| work(&mut transaction));
-            // An error may only be the echo of a checkpoint that has failed.
-            let fits_beside = rows.as_ref().is_ok_and(Vec::is_empty) && !transaction.cuts_a_log;
-            if self.background.is_some() && !fits_beside {
-                drop(transaction);
-                self.finish_checkpoint()?;
-                continue;
-            }
-            let rows = rows?;
-            if rows.is_empty() {
-                return Ok(transaction);
-            }
-            if let Some(active) = &mut self.active {
-                let weight = guarded(|| transaction.cover(&rows, active.id))?;
-                match active.write(&rows, weight) {
-                    Ok(()) => return Ok(transaction),
-                    Err(error) if is_new || !error.spares_others() => {
-                        return Err(error.into_failed());
-                    }
-                    Err(error) => self.view.sealed.note_damage(active.id, &error),
-                }
-            }
-            // The next steps make transactions of their own.
-            drop(transaction);
-            self.seal(Role::Active)?;
-            self.begin_volume(Role::Active)?;
-            is_new = true;
+    /// Adds the extents of rows that go to the active volume, if there is one, and returns their weight.
+    pub(super) fn cover(
+        &self,
+        transaction: &mut Transaction,
+        rows: &[LogRow],
+    ) -> Result<u64, Error> {
+        match &self.active {
+            Some(active) if !rows.is_empty() => transaction.cover(rows, active.id),
+            _ => Ok(0),
         }
+    }
+
+    /// Makes rows of this weight durable in the active volume. Returns false if there is none, or if it is damaged and not new.
+    pub(super) fn store(
+        &mut self,
+        rows: &[LogRow],
+        weight: u64,
+        is_new: bool,
+    ) -> Result<bool, Error> {
+        let Some(active) = &mut self.active else {
+            return Ok(false);
+        };
+        match active.write(rows, weight) {
+            Ok(()) => {
+                self.let_others_commit();
+                Ok(true)
+            }
+            Err(error) if is_new || !error.spares_others() => Err(error.into_failed()),
+            Err(error) => {
+                self.view.sealed.note_damage(active.id, &error);
+                Ok(false)
+            }
+        }
+    }
+
+    pub(super) fn replace_active(&mut self) -> Result<(), Error> {
+        self.seal(Role::Active)?;
+        self.begin_volume(Role::Active)
     }
 
     /// Makes a volume for a role that has none.
@@ -196,9 +199,8 @@ impl Engine {
         self.close_volume(role, Then::Seal)
     }
 
-    /// Frees the cached pages of the volumes, and the pages that the allocator keeps for the writer's threads.
+    /// Frees the cached pages of the volumes.
     pub(crate) fn drop_caches(&mut self) -> Result<(), Error> {
-        self.finish_checkpoint()?;
         self.view.sealed.close_caches();
         for role in [Role::Active, Role::Cold] {
             let open = self.open(role).as_ref();
@@ -211,12 +213,10 @@ impl Engine {
             let is_worth_it = database.cached_bytes() > self.cache_bytes(role) / KEPT_CACHE_PART;
             drop(database);
             // redb frees its cache only when it is closed, which takes syncs and some space.
-            if is_in_place && is_worth_it && self.spare_bytes() > 0 {
+            if is_in_place && is_worth_it && self.commits.lock().spare_bytes() > 0 {
                 self.close_volume(role, Then::Reopen)?;
             }
         }
-        self.checkpointer.release_free_pages();
-        kelda_sys::release_free_pages();
         Ok(())
     }
 
@@ -232,12 +232,17 @@ impl Engine {
             return Ok(());
         };
         let backend = self.backend.clone();
+        // The turn first: the other thread may hold it while it waits for disk space, and readers must not wait with it.
+        let mut commits = self.commits.lock();
         let gate = backend.gate.writing();
-        backend.view.locked().take();
-        drop((snapshot, self.view.active.take(), self.view.cold.take()));
+        // No view has a snapshot of it after this.
+        self.share_snapshots(&mut commits);
+        commits.publish();
+        self.view = commits.view.clone();
+        drop((commits, snapshot));
         // Readers wait meanwhile, so this must not wait for disk space. If it fails, they go by the leaves.
         let (databases, cache_bytes) = (&backend.databases, self.cache_bytes(role));
-        let closed: Result<(), Error> = databases.reserve.without_waiting(|| {
+        let closed: Result<(), Error> = without_waiting(|| {
             database.close()?;
             // It has the lock of the file.
             drop(database);
@@ -249,7 +254,9 @@ impl Engine {
             Ok(())
         });
         self.view.sealed.close(|other| other == id);
-        self.publish();
+        if self.open(role).is_some() {
+            self.publish();
+        }
         drop(gate);
         match closed {
             Ok(()) if self.open(role).is_some() => return Ok(()),

@@ -63,13 +63,15 @@ impl Engine {
     /// Takes one step, which copies about `bytes_max` at most. [`Backend::reclaims`](super::Backend::reclaims) says
     /// whether another is needed.
     pub(crate) fn reclaim(&mut self, bytes_max: u64) -> Result<(), Error> {
-        self.metadata.restore_mirror(&self.backend.databases)?;
+        if !self.metadata.is_mirrored() {
+            self.metadata.restore_mirror(&self.backend.databases)?;
+            self.publish();
+        }
         self.compact_metadata()?;
         let pressure = self.pressure();
         let volumes = self.survey()?;
         let empty: Vec<_> = self.empty(&volumes).take(REMOVED_MAX).collect();
         if !empty.is_empty() {
-            self.finish_checkpoint()?;
             return self.remove(&empty);
         }
         let begun = self.rewrite.as_ref().map(Rewrite::volume);
@@ -85,14 +87,9 @@ impl Engine {
             begun.or_else(|| fitting.find(|id| !pressure.is_short && damaged.contains_key(id)));
         let Some(id) = chosen.or_else(|| choose(&candidates, self.config.volume_bytes, pressure))
         else {
-            self.backend.set_reclaims(self.background.is_some());
+            self.backend.set_reclaims(false);
             return Ok(());
         };
-        if self.background.is_some() {
-            // It changes the figures that the choice was made by.
-            self.finish_checkpoint()?;
-            return self.reclaim(bytes_max);
-        }
         match self.role_of(id) {
             Some(role) => self.seal(role),
             None => self.rewrite(id, bytes_max, pressure.spare_bytes),

@@ -213,6 +213,7 @@ impl Engine {
         let written: u64 = pieces.iter().map(Piece::bytes).sum();
         cold.write(&rows, written)?;
         let (volume, is_full) = (cold.id, cold.written >= self.config.volume_bytes);
+        self.let_others_commit();
         self.change(|transaction| {
             for piece in pieces {
                 transaction.replace_extent(Some(piece.old), piece.rest)?;

@@ -5,15 +5,15 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::background::Checkpointer;
-use super::checkpoint::fill_memtable;
+use parking_lot::FairMutex;
+
+use super::checkpoint::{Pending, fill_memtable};
+use super::commit_marker::{CommitMarker, Reached};
 use super::metadata::{Ledger, Metadata};
 use super::mirror::{self, Chosen};
 use super::reload::reload;
 use super::repair::{Checked, check_volumes};
-use super::{
-    COMMIT_MARKER_FILE, CommitMarker, Engine, METADATA_FILE, MIRROR_FILE, Pending, Reached,
-};
+use super::{COMMIT_MARKER_FILE, Commits, Engine, METADATA_FILE, MIRROR_FILE};
 use crate::backend::extents::Extent;
 use crate::backend::label::Identity;
 use crate::backend::redb::Databases;
@@ -120,21 +120,30 @@ impl Engine {
         };
         // Long reads and writes leave large folios in the page cache, and a small frame would dirty a whole one.
         databases.directory.evict(WAL_FILE);
+        let commits = Commits {
+            backend: backend.clone(),
+            view: found.view.clone(),
+            wal,
+            pending: found.pending,
+            ledger: found.chosen.metadata.ledger,
+            commit_marker,
+            later: None,
+            free_floor_bytes: config.free_floor_bytes,
+            failure: None,
+        };
         let mut engine = Engine {
             backend,
+            commits: Arc::new(FairMutex::new(commits)),
             view: found.view,
             metadata: found.chosen.metadata,
-            wal,
             active: None,
             cold: None,
-            pending: found.pending,
-            commit_marker,
-            background: None,
-            checkpointer: Checkpointer::default(),
             rewrite: None,
             stuck: BTreeMap::new(),
             suspects: Vec::new(),
             config: config.clone(),
+            #[cfg(feature = "simulation")]
+            meanwhile: None,
         };
         if let Some(old) = found.chosen.format_6 {
             let stale = databases.directory.remove(&[MIRROR_FILE.to_owned()]);
@@ -162,7 +171,7 @@ impl Engine {
                 repaired => repaired?,
             }
             // The next start can do it, too.
-            if !self.wal.is_full() {
+            if !self.commits.lock().wal.is_full() {
                 self.note_sealed(id)?;
             }
         }

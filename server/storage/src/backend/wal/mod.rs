@@ -51,6 +51,12 @@ pub(crate) fn wal_bytes(config: &Config) -> u64 {
     bytes.next_multiple_of(BLOCK_BYTES as u64)
 }
 
+/// With so many bytes of chunks, a second sync costs less than writing them twice. A sustained load of batches makes larger
+/// transactions, so it writes them once.
+pub(crate) fn large_bytes(config: &Config) -> usize {
+    (wal_bytes(config) / LARGE_PART).max(LARGE_BYTES_MIN) as usize
+}
+
 /// What a start finds in the log.
 #[derive(Default)]
 pub(super) struct Replay {
@@ -185,12 +191,6 @@ impl Wal {
         self.length = self.length.max(bytes.end);
         self.space.occupy(bytes);
         self.file.sync_data().map_err(Error::failed)
-    }
-
-    /// With so many bytes of chunks, a second sync costs less than writing them twice. A sustained load of batches makes
-    /// larger transactions, so it writes them once.
-    pub(super) fn large_bytes(&self) -> usize {
-        (self.bytes_min / LARGE_PART).max(LARGE_BYTES_MIN) as usize
     }
 
     /// Whether a checkpoint is due. The other half is for the commits beside it, or for a full disk, on which none can be made.

@@ -1,0 +1,246 @@
+use futures::FutureExt as _;
+use proptest::prelude::*;
+use tokio::{sync::watch, task::unconstrained};
+
+use super::small::LAZY_OPERATIONS_MAX;
+use super::*;
+use crate::keys::Place;
+use crate::types::EntryKind;
+
+const LARGE_BYTES: usize = 128 << 10;
+
+/// The number of the operation is its `sequence`.
+fn submit(queue: &Queue, (id, sequence): (u64, u64), change: Change, bytes: usize) {
+    let id = RaftGroupId(id);
+    let place = Place::first(id).unwrap();
+    let group = RaftGroup::new(id, place, Arc::default(), watch::Sender::default());
+    let operation = Operation {
+        group: Some(id),
+        change: Some((Arc::new(group), change)),
+        sequence,
+        bytes,
+        done: None,
+        _permit: unconstrained(queue.reserve(bytes))
+            .now_or_never()
+            .unwrap()
+            .unwrap(),
+    };
+    assert!(queue.push(operation).is_ok());
+}
+
+fn append(queue: &Queue, number: (u64, u64), bytes: usize) {
+    let entry = Entry {
+        id: crate::rows::decode_id(&[0; 24]).unwrap(),
+        kind: EntryKind::Command,
+        header: vec![0; bytes].into(),
+        parts: Vec::new(),
+    };
+    submit(queue, number, Change::Append(vec![Arc::new(entry)]), bytes);
+}
+
+fn push(queue: &Queue, lazy: bool) {
+    let change = match lazy {
+        true => Change::Apply(Applied::default()),
+        false => Change::Vote(Bytes::new()),
+    };
+    submit(queue, (1, 0), change, 10);
+}
+
+fn take(queue: &Queue) -> (usize, Duration) {
+    let mut batch = Vec::new();
+    let started = Instant::now();
+    assert_eq!(queue.take(Lane::Small, &mut batch, None), Taken::Some);
+    (batch.len(), started.elapsed())
+}
+
+fn take_now(queue: &Queue, lane: Lane) -> Vec<Operation> {
+    let mut batch = Vec::new();
+    queue.take(lane, &mut batch, Some(Duration::ZERO));
+    batch
+}
+
+#[tokio::test]
+async fn a_lazy_operation_joins_the_next_urgent_one() {
+    let queue = Queue::new(LARGE_BYTES);
+    push(&queue, true);
+    assert!(!queue.lock().is_ready(Lane::Small));
+    push(&queue, false);
+    assert!(queue.lock().is_ready(Lane::Small));
+    assert_eq!(take(&queue).0, 2);
+}
+
+#[tokio::test]
+async fn a_lazy_operation_alone_waits_its_time_and_no_longer() {
+    let queue = Queue::new(LARGE_BYTES);
+    push(&queue, true);
+    let (count, waited) = take(&queue);
+    assert_eq!(count, 1);
+    assert!(waited >= LAZY_WAIT / 2, "{waited:?}");
+}
+
+#[tokio::test]
+async fn a_lazy_operation_wakes_a_writer_whose_timeout_is_far() {
+    let (queue, mut batch) = (Arc::new(Queue::new(LARGE_BYTES)), Vec::new());
+    let (taking, far) = (queue.clone(), Some(Duration::from_secs(3600)));
+    let taken = tokio::task::spawn_blocking(move || taking.take(Lane::Small, &mut batch, far));
+    while queue.lock().small_thread != Thread::Sleeping {
+        tokio::time::sleep(LINGER).await;
+    }
+    push(&queue, true);
+    assert_eq!(taken.await.unwrap(), Taken::Some);
+}
+
+#[tokio::test]
+async fn many_lazy_operations_do_not_wait() {
+    let queue = Queue::new(LARGE_BYTES);
+    for _ in 0..LAZY_OPERATIONS_MAX {
+        push(&queue, true);
+    }
+    assert!(queue.lock().is_ready(Lane::Small));
+    assert_eq!(take(&queue).0, LAZY_OPERATIONS_MAX);
+}
+
+#[tokio::test]
+async fn under_load_a_commit_waits_for_about_as_many_as_before() {
+    let queue = Arc::new(Queue::new(LARGE_BYTES));
+    for _ in 0..40 {
+        push(&queue, false);
+    }
+    assert_eq!(take(&queue).0, 40);
+    push(&queue, false);
+    let (count, waited) = take(&queue);
+    assert_eq!(count, 1);
+    assert!(waited >= LINGER);
+    // That was no load: the next one is not waited for.
+    push(&queue, false);
+    assert_eq!(take(&queue).0, 1);
+    assert!(queue.lock().is_full());
+}
+
+#[tokio::test]
+async fn a_closed_queue_gives_what_waits_and_ends() {
+    let queue = Queue::new(LARGE_BYTES);
+    push(&queue, true);
+    queue.close(Error::Closed);
+    assert_eq!(take(&queue).0, 1);
+    let taken = queue.take(Lane::Small, &mut Vec::new(), None);
+    assert_eq!(taken, Taken::End);
+    assert!(matches!(queue.reserve(1).await, Err(Error::Closed)));
+}
+
+#[tokio::test]
+async fn a_full_queue_makes_callers_wait() {
+    let queue = Queue::new(LARGE_BYTES);
+    let all = queue.reserve(usize::MAX).await.unwrap();
+    assert!(
+        queue.reserve(1).await.is_ok(),
+        "small ones have their own room"
+    );
+    let mut next = Box::pin(queue.reserve(LARGE_BYTES));
+    assert!(futures::poll!(next.as_mut()).is_pending());
+    drop(all);
+    assert!(next.await.is_ok());
+}
+
+#[test]
+fn two_imports_share_a_transaction_evenly_whatever_their_entries() {
+    let queue = Queue::new(LARGE_BYTES);
+    (0..16).for_each(|number| append(&queue, (1, number), 1 << 20));
+    (0..64).for_each(|number| append(&queue, (2, number), 256 << 10));
+    let batch = take_now(&queue, Lane::Bulk);
+    let [first, second] = [1, 2].map(|id| {
+        let of_group = batch.iter().filter(|it| it.group == Some(RaftGroupId(id)));
+        of_group.map(|it| it.bytes).sum::<usize>()
+    });
+    assert!(
+        first + second > 6 << 20 && first.abs_diff(second) <= 1 << 20,
+        "{first} and {second}"
+    );
+}
+
+#[test]
+fn medium_entries_fill_a_small_transaction_only_up_to_a_limit() {
+    let queue = Queue::new(LARGE_BYTES);
+    (1..=20).for_each(|id| append(&queue, (id, 0), LARGE_BYTES / 8));
+    append(&queue, (21, 0), 1000);
+    assert_eq!(take_now(&queue, Lane::Bulk).len(), 13);
+    assert_eq!(take_now(&queue, Lane::Small).len(), 8);
+}
+
+#[derive(Clone, Debug)]
+enum Event {
+    Append(u64, usize),
+    Apply(u64),
+    Truncate(u64),
+    /// Takes a transaction, or finishes the one that the lane has.
+    Turn(Lane),
+}
+
+fn event() -> impl Strategy<Value = Event> {
+    let (group, bytes) = (
+        1..4u64,
+        proptest::sample::select(vec![100, 50_000, 200_000]),
+    );
+    prop_oneof![
+        (group.clone(), bytes).prop_map(|(group, bytes)| Event::Append(group, bytes)),
+        group.clone().prop_map(Event::Apply),
+        group.prop_map(Event::Truncate),
+        Just(Event::Turn(Lane::Small)),
+        Just(Event::Turn(Lane::Bulk)),
+    ]
+}
+
+proptest! {
+    #[test]
+    fn each_group_keeps_its_order_and_is_in_one_lane_at_a_time(events in proptest::collection::vec(event(), 0..80)) {
+        let queue = Queue::new(LARGE_BYTES);
+        let (mut submitted, mut finished) = ([0; 4], [0; 4]);
+        let mut writing: [Option<Vec<Operation>>; 2] = [None, None];
+        let drain = [Lane::Bulk, Lane::Small].map(Event::Turn).into_iter().cycle().take(200);
+        for event in events.into_iter().chain(drain) {
+            let mut next = |group: u64| {
+                submitted[group as usize] += 1;
+                (group, submitted[group as usize])
+            };
+            match event {
+                Event::Append(group, bytes) => append(&queue, next(group), bytes),
+                Event::Apply(group) => submit(&queue, next(group), Change::Apply(Applied::default()), 10),
+                Event::Truncate(group) => submit(&queue, next(group), Change::Truncate(LogIndex(0)), 0),
+                Event::Turn(lane) => match writing[lane as usize].take() {
+                    None => writing[lane as usize] = Some(take_now(&queue, lane)),
+                    Some(batch) => {
+                        for operation in batch {
+                            prop_assert!(lane == Lane::Bulk || !operation.cuts() && operation.bytes < LARGE_BYTES);
+                            let last = &mut finished[operation.group.unwrap().0 as usize];
+                            *last += 1;
+                            prop_assert_eq!(operation.sequence, *last);
+                        }
+                        queue.finish(lane);
+                    }
+                },
+            }
+            if let [Some(small), Some(bulk)] = &writing {
+                prop_assert!(small.iter().all(|one| bulk.iter().all(|other| one.group != other.group)));
+            }
+        }
+        prop_assert_eq!(finished, submitted);
+    }
+}
+
+#[tokio::test]
+async fn a_truncation_shares_no_transaction_with_large_entries() {
+    let queue = Queue::new(LARGE_BYTES);
+    append(&queue, (1, 1), LARGE_BYTES);
+    submit(&queue, (2, 2), Change::Truncate(LogIndex(1)), 10);
+    append(&queue, (3, 3), LARGE_BYTES);
+    let numbers = || Vec::from_iter(take_now(&queue, Lane::Bulk).iter().map(|it| it.sequence));
+    assert_eq!([numbers(), numbers()], [vec![1, 3], vec![2]]);
+}
+
+#[tokio::test]
+async fn backlogs_of_medium_entries_leave_room_for_a_vote() {
+    let queue = Queue::new(LARGE_BYTES);
+    let reserve = |bytes| unconstrained(queue.reserve(bytes)).now_or_never();
+    let _held = Vec::from_iter(std::iter::from_fn(|| reserve(2 * PAGE_BYTES - 1)));
+    assert!(reserve(10).is_some());
+}
