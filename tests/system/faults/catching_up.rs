@@ -115,12 +115,12 @@ pub(super) fn node_in(
 }
 
 async fn append(partition: &PartitionGroup) {
-    let proposal = propose(partition).await;
+    let proposal = propose(partition, ENTRY_BYTES).await;
     let applied = soon("it is committed", proposal.wait()).await;
     applied.expect("applied");
 }
 
-async fn propose(partition: &PartitionGroup) -> Proposal {
+async fn propose(partition: &PartitionGroup, bytes: usize) -> Proposal {
     let append = Append {
         append_time_ms: 1,
         batches: vec![BatchHeader {
@@ -132,7 +132,7 @@ async fn propose(partition: &PartitionGroup) -> Proposal {
     let command = PartitionCommand {
         command: Some(Kind::Append(append)),
     };
-    let bytes = vec![7; ENTRY_BYTES];
+    let bytes = vec![7; bytes];
     let part = Part {
         crc32c: kelda_proto::batch::crc32c(&bytes),
         bytes: bytes.into(),
@@ -158,6 +158,9 @@ async fn a_follower_gets_further_entries_before_it_has_answered_the_first() {
     );
     let copy = copy.await.expect("opened");
     keep_pulse(&old.groups, &[LEADER, NEW]).await;
+    // This opens the lane of large appends, which takes an answer.
+    let opening = propose(&partition, 100 << 10).await;
+    opening.wait().await.expect("applied");
     // A learner, so that the leader commits without its answers.
     let wanted = Members {
         voters: [LEADER].into(),

@@ -8,7 +8,7 @@ use std::{
     future::Future,
     sync::{
         Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -47,11 +47,13 @@ use super::{
 };
 use crate::peers::{self, Lane, PeerError, Peers};
 pub(super) use pipeline::InFlight;
-use pipeline::{Answer, Link};
+use pipeline::{Answer, LaneBytes, Link};
 
 /// How long a follower may take to store the oldest append; a frozen one is given up, and asked again.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
+/// An append of so many bytes takes about as long on the way as a sync does.
+const LARGE_BYTES: usize = 64 << 10;
 /// Pause before a follower is sent records again that has no room for them.
 const ROOM_PAUSE: Duration = Duration::from_secs(2);
 /// Pause before a snapshot is considered again that had to be held back.
@@ -85,7 +87,7 @@ pub(super) struct Way {
     log: LogStore,
     partition: Option<Arc<PartitionMachine>>,
     to: NodeId,
-    in_flight: Arc<AtomicUsize>,
+    in_flight: Arc<LaneBytes>,
     /// Entries before this index are not traced again: they have failed, and are retried for as long as the member is away.
     traced_from: AtomicU64,
 }
@@ -214,11 +216,10 @@ impl Way {
         }
     }
 
-    fn send_append(&self, append: &Append) -> BoxFuture<'_, Answer> {
-        let lane = lane_of(append);
+    fn send_append(&self, append: &Append, lane: Lane) -> BoxFuture<'_, Answer> {
         let timeout = match lane {
             Lane::Pulse | Lane::Control => HEARTBEAT_TIMEOUT,
-            Lane::Append | Lane::Bulk => APPEND_TIMEOUT,
+            Lane::Append | Lane::Large | Lane::Bulk => APPEND_TIMEOUT,
         };
         let view = self.partition.as_ref().map(|it| it.view());
         let message = request::Message::Append(request::AppendRequest {
@@ -248,10 +249,11 @@ impl Way {
 
     /// Asks whether the follower has an entry that cannot be sent. openraft also sends old entries, to find where two logs part.
     fn probe(&self, append: &Append, withheld: LogId) -> BoxFuture<'_, Answer> {
-        let answer = self.send_append(&Append {
+        let probe = Append {
             prev_log_id: Some(withheld),
             ..append.clone()
-        });
+        };
+        let answer = self.send_append(&probe, Lane::Control);
         Box::pin(async move {
             match answer.await? {
                 Ok(stored) if stored == Some(withheld) => Ok(Ok(stored)),
@@ -284,26 +286,28 @@ fn lane_of(append: &Append) -> Lane {
     let commit = append.leader_commit.map_or(0, |id| id.index);
     if commit > last.log_id.index.saturating_add(FAR_BEHIND) {
         Lane::Bulk
+    } else if pipeline::bytes(append) >= LARGE_BYTES {
+        Lane::Large
     } else {
         Lane::Append
     }
 }
 
 impl Link for Way {
-    fn send(&self, append: &Append) -> BoxFuture<'_, Answer> {
+    fn send(&self, append: &Append, lane: Lane) -> BoxFuture<'_, Answer> {
         if append.entries.is_empty()
             && let Some(withheld) = self.log.take_withheld(append.prev_log_id)
         {
             return self.probe(append, withheld);
         }
-        self.send_append(append)
+        self.send_append(append, lane)
     }
 
     fn has_more(&self, sent: Option<LogId>) -> impl Future<Output = ()> + Send {
         self.log.grown_beyond(sent)
     }
 
-    fn in_flight(&self) -> &AtomicUsize {
+    fn in_flight(&self) -> &LaneBytes {
         &self.in_flight
     }
 }
@@ -312,7 +316,7 @@ impl RaftNetworkV2<TypeConfig> for Way {
     type SnapshotData = Bytes;
 
     async fn append_entries(&mut self, append: Append, _: RPCOption) -> Answer {
-        self.send(&append).await
+        self.send(&append, lane_of(&append)).await
     }
 
     fn stream_append<'s, S>(

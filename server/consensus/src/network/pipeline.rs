@@ -20,7 +20,7 @@ use openraft::{
     raft::AppendError,
 };
 
-use super::{Append, RpcError, lane_of};
+use super::{Append, LARGE_BYTES, RpcError, lane_of};
 use crate::{LogId, peers::Lane, wire};
 
 /// Appends of one group to one follower at a time: as many as the group has entries in flight.
@@ -33,21 +33,30 @@ pub(super) type Answer = Result<wire::Appended, RpcError>;
 /// What a pipeline needs of the way to a follower.
 pub(super) trait Link: Sync {
     /// Sends at once. The time for the answer counts from when it is first awaited.
-    fn send(&self, append: &Append) -> BoxFuture<'_, Answer>;
+    fn send(&self, append: &Append, lane: Lane) -> BoxFuture<'_, Answer>;
 
     /// Waits until the leader's log has an entry after this one. Safe to cancel.
     fn has_more(&self, sent: Option<LogId>) -> impl Future<Output = ()> + Send;
 
-    /// Bytes of all groups on their way to the follower's node.
-    fn in_flight(&self) -> &AtomicUsize;
+    fn in_flight(&self) -> &LaneBytes;
+}
+
+/// Bytes of all groups on their way to one node. Small appends have a count of their own, so that bulk leaves them room.
+#[derive(Default)]
+pub(super) struct LaneBytes([AtomicUsize; 2]);
+
+impl LaneBytes {
+    pub(super) fn of(&self, lane: Lane) -> &AtomicUsize {
+        &self.0[usize::from(lane == Lane::Append)]
+    }
 }
 
 /// Bytes on their way to each node. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct InFlight(Arc<Mutex<HashMap<NodeId, Arc<AtomicUsize>>>>);
+pub(crate) struct InFlight(Arc<Mutex<HashMap<NodeId, Arc<LaneBytes>>>>);
 
 impl InFlight {
-    pub(super) fn to(&self, node: NodeId) -> Arc<AtomicUsize> {
+    pub(super) fn to(&self, node: NodeId) -> Arc<LaneBytes> {
         Arc::clone(self.0.locked().entry(node).or_default())
     }
 }
@@ -90,6 +99,8 @@ struct Pipeline<'l, L, S> {
     /// `None` after the last one.
     appends: Option<S>,
     sent: VecDeque<Sent<'l>>,
+    /// An append for another lane. It waits for the answers to the earlier ones, which it might overtake.
+    held: Option<Append>,
     /// It has asked for the next append. That read holds a lock for which openraft's purges wait, so it must go on.
     is_reading: bool,
 }
@@ -103,6 +114,7 @@ pub(super) fn outcomes<'l>(
         link,
         appends: Some(appends),
         sent: VecDeque::new(),
+        held: None,
         is_reading: false,
     };
     stream::unfold(pipeline, async |mut pipeline| {
@@ -113,6 +125,9 @@ pub(super) fn outcomes<'l>(
 impl<L: Link, S: Stream<Item = Append> + Unpin> Pipeline<'_, L, S> {
     async fn next(&mut self) -> Option<Answer> {
         loop {
+            if let Some(held) = self.held.take_if(|_| self.sent.is_empty()) {
+                self.send(held);
+            }
             let (link, has_room) = (self.link, self.is_reading || self.has_room());
             let is_reading = &mut self.is_reading;
             let newest = self.sent.back().map(|sent| sent.last);
@@ -138,7 +153,7 @@ impl<L: Link, S: Stream<Item = Append> + Unpin> Pipeline<'_, L, S> {
                         self.end();
                         return Some(Err(Restart::Heartbeat.into()));
                     }
-                    Some(append) => self.send(&append),
+                    Some(append) => self.send(append),
                 },
                 else => return None,
             }
@@ -149,19 +164,30 @@ impl<L: Link, S: Stream<Item = Append> + Unpin> Pipeline<'_, L, S> {
         self.sent.back().is_none_or(|newest| {
             // Replicas that catch up would take all the room from those that producers wait for.
             newest.lane != Lane::Bulk
+                && self.held.is_none()
                 && self.sent.len() < APPENDS_MAX
-                && self.link.in_flight().load(Ordering::Relaxed) < NODE_BYTES_MAX
+                && newest.in_flight.load(Ordering::Relaxed) < NODE_BYTES_MAX
         })
     }
 
-    fn send(&mut self, append: &Append) {
-        let (bytes, in_flight) = (bytes(append), self.link.in_flight());
+    fn send(&mut self, append: Append) {
+        let has_large = || self.sent.iter().any(|it| it.bytes >= LARGE_BYTES);
+        // Only one lane keeps the order.
+        let lane = match (self.sent.back().map(|newest| newest.lane), lane_of(&append)) {
+            (Some(Lane::Large), Lane::Append) if has_large() => Lane::Large,
+            (Some(Lane::Append), Lane::Large) | (Some(Lane::Large), Lane::Append) => {
+                self.held = Some(append);
+                return;
+            }
+            (_, lane) => lane,
+        };
+        let (bytes, in_flight) = (bytes(&append), self.link.in_flight().of(lane));
         in_flight.fetch_add(bytes, Ordering::Relaxed);
-        let (_, last) = wire::bounds(append);
+        let (_, last) = wire::bounds(&append);
         self.sent.push_back(Sent {
-            answer: self.link.send(append),
+            answer: self.link.send(&append, lane),
             last,
-            lane: lane_of(append),
+            lane,
             follows: !self.sent.is_empty(),
             bytes,
             in_flight,
@@ -182,12 +208,12 @@ impl<L: Link, S: Stream<Item = Append> + Unpin> Pipeline<'_, L, S> {
     }
 
     fn end(&mut self) {
-        self.appends = None;
+        (self.appends, self.held) = (None, None);
         self.sent.clear();
     }
 }
 
-fn bytes(append: &Append) -> usize {
+pub(super) fn bytes(append: &Append) -> usize {
     let bytes = append.entries.iter().map(|entry| match &entry.payload {
         EntryPayload::Normal(command) => command.header.len() + command.part_bytes(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,

@@ -2,10 +2,7 @@
 
 use std::{
     pin::pin,
-    sync::{
-        Mutex,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::{Mutex, atomic::Ordering},
 };
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream};
@@ -24,7 +21,8 @@ struct Follower {
     /// Index of the leader's last entry.
     last: u64,
     asked: Mutex<Vec<Option<oneshot::Sender<Answer>>>>,
-    in_flight: AtomicUsize,
+    lanes: Mutex<Vec<Lane>>,
+    in_flight: LaneBytes,
 }
 
 impl Follower {
@@ -46,7 +44,8 @@ impl Follower {
 }
 
 impl Link for Follower {
-    fn send(&self, _: &Append) -> BoxFuture<'_, Answer> {
+    fn send(&self, _: &Append, lane: Lane) -> BoxFuture<'_, Answer> {
+        self.lanes.locked().push(lane);
         let (sender, answer) = oneshot::channel();
         self.asked.locked().push(Some(sender));
         async { answer.await.expect("it is answered") }.boxed()
@@ -58,7 +57,7 @@ impl Link for Follower {
         }
     }
 
-    fn in_flight(&self) -> &AtomicUsize {
+    fn in_flight(&self) -> &LaneBytes {
         &self.in_flight
     }
 }
@@ -134,8 +133,42 @@ fn a_node_with_many_bytes_on_their_way_gets_one_append_of_each_group() {
         assert_eq!(follower.asked(), 4);
         ready(&mut second);
         assert_eq!(follower.asked(), 5);
+        ready(&mut pin!(outcomes(&follower, appends(9))));
+        assert_eq!(
+            follower.lanes.locked()[5..],
+            [Lane::Append; 9],
+            "small ones have their own room"
+        );
     }
-    assert_eq!(follower.in_flight.load(Ordering::Relaxed), 0);
+    assert_eq!(
+        follower.in_flight.of(Lane::Large).load(Ordering::Relaxed),
+        0
+    );
+}
+
+#[test]
+fn a_group_changes_its_lane_only_when_it_has_nothing_on_the_way() {
+    let follower = Follower::of(4);
+    let (more, appends) = futures::channel::mpsc::unbounded();
+    let mut outcomes = pin!(outcomes(&follower, appends));
+    let mut lanes_after = |new: &[(u64, usize)], answered: &[u64]| {
+        for index in answered {
+            follower.answer(*index as usize - 1, Ok(Some(id(*index))));
+        }
+        for (index, bytes) in new {
+            more.unbounded_send(append_of(*index, *bytes))
+                .expect("it is read");
+        }
+        ready(&mut outcomes);
+        std::mem::take(&mut *follower.lanes.locked())
+    };
+    assert_eq!(
+        lanes_after(&[(1, 1), (2, 1 << 20), (3, 1)], &[]),
+        [Lane::Append]
+    );
+    assert_eq!(lanes_after(&[], &[1]), [Lane::Large; 2]);
+    assert_eq!(lanes_after(&[(4, 1)], &[2]), []);
+    assert_eq!(lanes_after(&[], &[3]), [Lane::Append]);
 }
 
 #[test]
@@ -201,7 +234,10 @@ fn a_read_that_has_begun_ends_although_the_room_is_gone() {
     let slow = stream::once(reading.map(|_| append_of(3, 1)));
     let mut outcomes = pin!(outcomes(&follower, appends(2).chain(slow)));
     ready(&mut outcomes);
-    follower.in_flight.store(1 << 30, Ordering::Relaxed);
+    follower
+        .in_flight
+        .of(Lane::Append)
+        .store(1 << 30, Ordering::Relaxed);
     follower.answer(0, Ok(Some(id(1))));
     assert_eq!((ready(&mut outcomes).len(), follower.asked()), (1, 2));
     read.send(()).expect("it is awaited");

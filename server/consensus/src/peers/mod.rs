@@ -66,6 +66,8 @@ pub enum Lane {
     Control,
     /// Entries that a producer waits for.
     Append,
+    /// The same in large appends, so that the small ones of other groups need not wait behind them.
+    Large,
     /// Snapshots, and entries for a replica that is far behind.
     Bulk,
 }
