@@ -84,6 +84,19 @@ pub async fn broker_with_partitions(count: usize) -> (Broker, JoinSet<()>) {
     (broker, tasks)
 }
 
+/// The Raft groups of a node alone, whose commits end only while nobody holds the lock.
+#[cfg(test)]
+pub(crate) fn raft_groups_with_gate() -> (Groups, Arc<tokio::sync::Mutex<()>>) {
+    let gate = Arc::new(tokio::sync::Mutex::new(()));
+    let commits = Arc::clone(&gate);
+    let hooks = Hooks {
+        on_commit: Arc::new(move |_| drop(commits.blocking_lock())),
+        ..Hooks::default()
+    };
+    let storage = Storage::open(storage::Config::in_memory(), hooks).expect("a new store opens");
+    (Groups::new(storage, Peers::alone()), gate)
+}
+
 /// Changes the catalog, and does not wait until a broker has carried that out.
 pub(crate) async fn commit(catalog: &CatalogGroup, command: Command) {
     let command = CatalogCommand {

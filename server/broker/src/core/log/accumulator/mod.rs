@@ -1,7 +1,9 @@
 //! In front of a partition's group: batches that wait together become one Raft entry.
 //!
-//! While an entry is on its way to the disk the next one fills up, so a partition takes as much in a commit as there
-//! is, without waiting on purpose. A task runs only while there is something to propose. What the group refuses, since
+//! Under a light load each batch is proposed at once. Otherwise the next entry fills up while one is on its way to the disk, so a
+//! partition takes as much in a commit as there is, without waiting on purpose.
+//!
+//! A task runs only while there is something to propose. What the group refuses, since
 //! this node does not lead it any more, is forwarded in order. The steps of transactions take the same way, in entries of their own.
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -39,9 +41,6 @@ mod steps;
 
 /// Entries that may be on their way at a time.
 const ENTRIES_IN_FLIGHT: usize = 16;
-/// With an entry on its way, the next one waits until it has this many bytes, or until none is on its way: small
-/// records gain more from a common commit than they lose by waiting for the one before.
-const EAGER_BYTES: usize = 32 << 10;
 
 struct Inner {
     raft_group: PartitionGroup,
@@ -57,7 +56,7 @@ struct Inner {
 #[must_use]
 pub(crate) struct Wake {
     is_idle: bool,
-    /// Whether enough waits for an entry that does not wait for the one before.
+    /// Whether the next entry need not wait for the one before.
     is_eager: bool,
 }
 
@@ -108,7 +107,7 @@ impl Accumulator {
         }
         Wake {
             is_idle: !std::mem::replace(&mut queue.busy, true),
-            is_eager: queue.bytes >= EAGER_BYTES && queue.blocked.is_none(),
+            is_eager: queue.is_eager() && queue.blocked.is_none(),
         }
     }
 
@@ -258,8 +257,7 @@ impl Inner {
     /// What to propose next, unless it should wait for the entries on their way.
     fn take(&self, in_flight: usize) -> Option<Round> {
         let mut queue = self.queue();
-        let is_eager =
-            queue.bytes + queue.steps.bytes >= EAGER_BYTES && in_flight < ENTRIES_IN_FLIGHT;
+        let is_eager = queue.is_eager() && in_flight < ENTRIES_IN_FLIGHT;
         if in_flight > 0 && (!is_eager || queue.has_conditions()) {
             return None;
         }

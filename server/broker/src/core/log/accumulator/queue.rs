@@ -15,6 +15,11 @@ use crate::log::pending::Pending;
 pub(super) const ENTRY_BYTES: usize = 1 << 20;
 /// Most batches of an entry.
 pub(super) const ENTRY_BATCHES_MAX: usize = 8192;
+/// Under load, the next entry waits until it has this many bytes, or until none is on its way: small records gain more from a
+/// common commit than they lose by waiting for the one before.
+const EAGER_BYTES: usize = 32 << 10;
+/// Batches and steps of one round that count as load. Fewer each get an entry for less than the wait for a slow sync costs.
+const LOADED_ROUND: usize = 8;
 
 #[derive(Default)]
 pub(super) struct Queue {
@@ -29,6 +34,8 @@ pub(super) struct Queue {
     pub(super) locking: Steps,
     /// Whether these had the last round.
     was_locking: bool,
+    /// The most batches and steps that a round has had lately. It sinks with each smaller round.
+    load: usize,
     /// Set while the first batch waits for a lock.
     pub(super) blocked: Option<Needed>,
     /// Number of publishes that wait for a lock.
@@ -88,7 +95,17 @@ impl Queue {
             return Some(Round::Locking(self.locking.take()));
         }
         self.blocked = None;
-        has_shared.then(|| Round::Shared(self.take(), self.steps.take()))
+        has_shared.then(|| {
+            let (taken, steps) = (self.take(), self.steps.take());
+            let count = taken.as_ref().map_or(0, |it| it.batches.len()) + steps.len();
+            self.load = count.max(self.load - self.load.div_ceil(LOADED_ROUND));
+            Round::Shared(taken, steps)
+        })
+    }
+
+    /// Whether the next entry need not wait for those on their way.
+    pub(super) fn is_eager(&self) -> bool {
+        self.load < LOADED_ROUND || self.bytes + self.steps.bytes >= EAGER_BYTES
     }
 
     pub(super) fn has_steps(&self) -> bool {

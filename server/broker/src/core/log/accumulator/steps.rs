@@ -10,7 +10,7 @@ use kelda_storage::Part;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::{
-    Accumulator, EAGER_BYTES, Fallback, Inner, Wake, entry,
+    Accumulator, Fallback, Inner, Wake, entry,
     queue::{ENTRY_BATCHES_MAX, ENTRY_BYTES},
 };
 use crate::{
@@ -137,7 +137,7 @@ impl Accumulator {
         steps.waiting.push(step);
         Ok(Wake {
             is_idle: !std::mem::replace(&mut queue.busy, true),
-            is_eager: queue.steps.bytes >= EAGER_BYTES || queue.blocked.is_some(),
+            is_eager: queue.is_eager() || queue.blocked.is_some(),
         })
     }
 }

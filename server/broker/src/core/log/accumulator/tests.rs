@@ -15,7 +15,10 @@ use tokio::{
 };
 
 use super::*;
-use crate::log::pending::{Checked, Failure, Origin, Placed, ResponseReceiver};
+use crate::{
+    log::pending::{Checked, Failure, Origin, Placed, ResponseReceiver},
+    testing::raft_groups_with_gate,
+};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -110,6 +113,40 @@ async fn what_came_in_an_earlier_term_is_refused_and_does_not_overtake() {
     accumulator.submit(after, now, &Arc::new(NoFallback));
     let taken = responded(taken).await.map(|placed| placed.base_offset);
     assert_eq!(taken, Ok(Offset(0)));
+}
+
+#[tokio::test]
+async fn with_a_commit_blocked_the_next_batch_is_proposed_unless_the_partition_is_busy() {
+    let (raft_groups, commits) = raft_groups_with_gate();
+    let raft_group = raft_groups
+        .open_partition(RaftGroupId(1), &[raft_groups.node()])
+        .await;
+    let raft_group = raft_group.expect("a new group opens");
+    let term = raft_group.group().term();
+    let accumulator = Accumulator::new(raft_group, key(), |_, _| panic!("no condition"));
+    let (blocked, mut responses) = (commits.lock().await, Vec::new());
+    for count in [1, 1, 100] {
+        let (batches, receivers): (Vec<_>, Vec<_>) = (0..count).map(|_| pending()).unzip();
+        responses.extend(receivers);
+        let wake = accumulator.push(batches, term);
+        accumulator.wake(wake, Pace::AtOnce, &Arc::new(NoFallback));
+        let proposed = async {
+            while !accumulator.inner.queue().waiting.is_empty() {
+                tokio::task::yield_now().await;
+            }
+        };
+        timeout(TIMEOUT, proposed)
+            .await
+            .expect("it does not wait for the commit");
+    }
+    assert!(!accumulator.inner.queue().is_eager());
+    drop(blocked);
+    for (response, offset) in responses.into_iter().zip(0..) {
+        assert_eq!(
+            responded(response).await.map(|it| it.base_offset),
+            Ok(Offset(offset))
+        );
+    }
 }
 
 #[tokio::test]
