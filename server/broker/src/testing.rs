@@ -28,11 +28,8 @@ pub fn slot_reads(broker: &Broker, topic: &str) -> usize {
     handle.slot_reads.swap(0, Ordering::Relaxed)
 }
 
-/// A broker with its background tasks. Its catalog has a second node, which never comes.
-pub(crate) async fn broker() -> (Broker, JoinSet<()>) {
-    let storage = Storage::open(storage::Config::in_memory(), Hooks::default());
-    let storage = storage.expect("a new store opens");
-    let raft_groups = Groups::new(storage.clone(), Peers::alone());
+/// Without a catalog, Raft groups take only the commands of the first protocol.
+pub(crate) async fn found_catalog(raft_groups: &Groups) -> CatalogGroup {
     let catalog = raft_groups.open_catalog(false).await;
     let catalog = catalog.expect("a new catalog opens");
     // The first is given an id and comes, the second only has one.
@@ -51,6 +48,15 @@ pub(crate) async fn broker() -> (Broker, JoinSet<()>) {
         Command::RaiseProtocol(RaiseProtocol { protocol: PROTOCOL }),
     )
     .await;
+    catalog
+}
+
+/// A broker with its background tasks. Its catalog has a second node, which never comes.
+pub(crate) async fn broker() -> (Broker, JoinSet<()>) {
+    let storage = Storage::open(storage::Config::in_memory(), Hooks::default());
+    let storage = storage.expect("a new store opens");
+    let raft_groups = Groups::new(storage.clone(), Peers::alone());
+    let catalog = found_catalog(&raft_groups).await;
     let thread = Handle::current();
     let resources = Resources {
         authenticator: None,

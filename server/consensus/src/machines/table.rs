@@ -72,20 +72,36 @@ impl TableGroup {
         term: u64,
         write: &TableWrite,
     ) -> Result<Result<(), Full>, ProposeError> {
+        self.propose(term, write).await?.await
+    }
+
+    /// As [`TableGroup::write`] in two steps. After the first, the write has its place in the log, unless it is refused.
+    pub async fn propose(
+        &self,
+        term: u64,
+        write: &TableWrite,
+    ) -> Result<impl Future<Output = Result<Result<(), Full>, ProposeError>> + use<>, ProposeError>
+    {
         // An entry that fits no message would stop the log for all consumer groups.
-        if write.encoded_len() > BYTES_MAX {
-            return Ok(Err(Full));
+        let mut proposal = None;
+        if write.encoded_len() <= BYTES_MAX {
+            self.group.inbox.check_command(write)?;
+            let command = Command {
+                header: write.encode_to_vec().into(),
+                parts: Vec::new(),
+                trace: Trace::default(),
+            };
+            proposal = Some(self.group.write(command, Some(term)).await?);
         }
-        self.group.inbox.check_command(write)?;
-        let command = Command {
-            header: write.encode_to_vec().into(),
-            parts: Vec::new(),
-            trace: Trace::default(),
-        };
-        match self.group.write(command, Some(term)).await?.wait().await? {
-            Reply::Table(written) => Ok(written),
-            _ => Err(ProposeError::Indefinite),
-        }
+        Ok(async {
+            let Some(proposal) = proposal else {
+                return Ok(Err(Full));
+            };
+            match proposal.wait().await? {
+                Reply::Table(written) => Ok(written),
+                _ => Err(ProposeError::Indefinite),
+            }
+        })
     }
 
     /// Waits until the log has grown, and replaces it by a snapshot.

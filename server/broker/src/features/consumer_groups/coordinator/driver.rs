@@ -1,10 +1,9 @@
 //! The task of a running consumer group: loads it, keeps its time, commits its changes, and feeds it if it is a queue.
 //!
-//! One write is under way at a time. All that changes meanwhile goes into the next, each row once.
+//! It responds in order, and only after the commit. All that changes while no write may begin goes into the next, each row once.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use kelda_machine::{
     catalog::Catalog,
     consumer_group::{ConsumerGroup, Now},
@@ -21,6 +20,7 @@ use super::{
     running::{Running, State},
     takers::Served,
     warnings::Warnings,
+    writes::Writes,
 };
 use crate::{Error, blocking::run_blocking, random};
 
@@ -38,16 +38,21 @@ const INLINE_ROWS_MAX: usize = 64;
 struct Driver<'a> {
     tenure: &'a Tenure,
     running: &'a Arc<Running>,
-    /// At most one. It ends with its number.
-    writing: FuturesUnordered<BoxFuture<'a, Result<u64, Error>>>,
-    /// The takes that wait for that write.
-    served: Vec<Served>,
+    writes: Writes<Commit<'a>>,
     /// When the changes that nobody waits for are written.
     lazy_write: Option<Instant>,
     feed: Feed<'a>,
     warnings: Warnings,
     /// As of the last write.
     counts: GroupCounts,
+}
+
+/// What follows the commit of a write.
+struct Commit<'a> {
+    number: u64,
+    /// The takes that wait for it.
+    served: Vec<Served>,
+    report: Box<dyn FnOnce() + Send + 'a>,
 }
 
 pub(super) async fn drive(tenure: Arc<Tenure>, running: Arc<Running>) {
@@ -102,8 +107,7 @@ async fn run(tenure: &Tenure, running: &Arc<Running>) -> Result<(), Error> {
     let mut driver = Driver {
         tenure,
         running,
-        writing: FuturesUnordered::new(),
-        served: Vec::new(),
+        writes: Writes::new(),
         lazy_write: None,
         feed: Feed::new(running),
         warnings: Warnings::new(&group),
@@ -130,7 +134,7 @@ async fn load(tenure: &Tenure, name: &str, now: Now) -> Result<ConsumerGroup, Er
     })
 }
 
-impl Driver<'_> {
+impl<'a> Driver<'a> {
     /// Runs until the consumer group is idle.
     async fn run(&mut self) -> Result<(), Error> {
         let running = self.running;
@@ -138,12 +142,18 @@ impl Driver<'_> {
         let mut idle_at = Instant::now() + IDLE;
         let mut timer = pin!(sleep_until(idle_at));
         loop {
-            let (due, is_wanted) = running.with_state(|state, catalog| {
-                let due = self.step(state, catalog);
-                (due, state.group.exists() || state.group.expects_members())
+            let (served, write, due, is_wanted) = running.with_state(|state, catalog| {
+                let (served, write) = self.step(state, catalog);
+                let is_wanted = state.group.exists() || state.group.expects_members();
+                (served, write, self.next_due(state), is_wanted)
             });
-            if self.writing.is_empty() {
-                self.respond();
+            if let Some((write, commit)) = write {
+                self.writes.begin(self.tenure, write, commit).await?;
+                running.set_saturated(!self.writes.has_room());
+            }
+            match self.writes.newest() {
+                Some(commit) => commit.served.extend(served),
+                None => self.respond(served),
             }
             if !is_wanted {
                 // Refused calls with ever new names must not keep others from running.
@@ -157,10 +167,12 @@ impl Driver<'_> {
             // What each waits for is kept in `self` or `running`. Biased: callers wait for the write.
             tokio::select! {
                 biased;
-                Some(written) = self.writing.next() => {
-                    let number = written?;
-                    self.respond();
-                    running.set_committed(number);
+                Some(commit) = self.writes.next(&self.tenure.ended) => {
+                    let commit = commit?;
+                    running.set_saturated(!self.writes.has_room());
+                    (commit.report)();
+                    self.respond(commit.served);
+                    running.set_committed(commit.number);
                 }
                 () = self.feed.next() => {}
                 () = running.work.notified() => idle_at = Instant::now() + IDLE,
@@ -176,8 +188,12 @@ impl Driver<'_> {
         }
     }
 
-    /// Starts what is to be done, and says when to check again.
-    fn step(&mut self, state: &mut State, catalog: &Catalog) -> Option<Instant> {
+    /// Starts what is to be done. Returns the takes that have their result, and the write that is to begin.
+    fn step(
+        &mut self,
+        state: &mut State,
+        catalog: &Catalog,
+    ) -> (Vec<Served>, Option<(TableWrite, Commit<'a>)>) {
         let (now, running) = (Instant::now(), self.running);
         if std::mem::take(&mut state.has_imported_counts) {
             (self.counts, self.warnings) = (state.group.counts(), Warnings::new(&state.group));
@@ -185,16 +201,22 @@ impl Driver<'_> {
         state
             .group
             .tick(|topic, number| running.context.rack_of(topic, number));
-        if self.writing.is_empty() {
-            self.served = state.takers.serve(&mut state.group);
-        }
+        let has_room = self.writes.has_room();
+        let served = match has_room {
+            true => state.takers.serve(&mut state.group),
+            false => Vec::new(),
+        };
         self.feed.start(state, catalog);
-        if self.writing.is_empty() && state.group.has_changes() {
+        let is_due = has_room && state.group.has_changes() && {
             let lazy_write = *self.lazy_write.get_or_insert(now + LAZY);
-            if state.awaited > state.writes || !self.served.is_empty() || now >= lazy_write {
-                self.write(state);
-            }
-        }
+            state.awaited > state.writes || !served.is_empty() || now >= lazy_write
+        };
+        (served, is_due.then(|| self.write(state)))
+    }
+
+    /// When to take the next step, if nothing else happens.
+    fn next_due(&mut self, state: &mut State) -> Option<Instant> {
+        let (now, running) = (Instant::now(), self.running);
         let next_warning = self.warnings.log(&running.name, &state.group, now);
         let is_held_back = !state.takers.is_empty() && state.group.holds_back();
         let left = state
@@ -203,19 +225,19 @@ impl Driver<'_> {
             .map(|it| Duration::from_millis(it.unsigned_abs()));
         left.map(|left| now + left.min(SLEEP_MAX))
             .into_iter()
-            .chain(self.lazy_write)
+            .chain(self.lazy_write.filter(|_| self.writes.has_room()))
             .chain(next_warning)
             .chain(is_held_back.then(|| now + RECONSIDER))
             .min()
     }
 
-    fn respond(&mut self) {
-        for served in std::mem::take(&mut self.served) {
+    fn respond(&self, served: Vec<Served>) {
+        for served in served {
             served.send(self.running);
         }
     }
 
-    fn write(&mut self, state: &mut State) {
+    fn write(&mut self, state: &mut State) -> (TableWrite, Commit<'a>) {
         let (tenure, running) = (self.tenure, self.running);
         assert!(!running.is_broken(), "half a change must not be committed");
         let write = TableWrite {
@@ -229,15 +251,7 @@ impl Driver<'_> {
         self.counts = state.group.counts();
         let (activity, exists) = (state.group.take_activity(), state.group.exists());
         let (now_ms, has_stages) = (state.group.wall_ms(), state.group.has_stages());
-        let writing = async move {
-            let Ok(written) = tenure.table.write(tenure.term, &write).await else {
-                tenure.ended.cancel();
-                return Err(ASK_AGAIN);
-            };
-            // Its members try again: other consumer groups may have filled the table.
-            written.map_err(|_| Error::Overloaded {
-                limit: "bytes of the coordinator",
-            })?;
+        let report = move || {
             if has_stages {
                 running.context.staged.notify_one();
             }
@@ -245,9 +259,13 @@ impl Driver<'_> {
             metrics.count(&running.name, &counts);
             let histories = &tenure.histories;
             histories.note(&running.name, now_ms, &counts, &activity, exists);
-            Ok(number)
         };
-        self.writing.push(writing.boxed());
+        let commit = Commit {
+            number,
+            served: Vec::new(),
+            report: Box::new(report),
+        };
+        (write, commit)
     }
 
     /// Takes the consumer group out of its tenure, if it is idle and no call has it.
@@ -255,7 +273,7 @@ impl Driver<'_> {
         let mut all = self.tenure.running.locked();
         // The tenure has it, and this task.
         let is_idle = Arc::strong_count(self.running) == 2
-            && self.writing.is_empty()
+            && self.writes.is_empty()
             && self.running.with_state(|state, _| state.group.is_idle());
         is_idle && all.remove(&self.running.name).is_some()
     }

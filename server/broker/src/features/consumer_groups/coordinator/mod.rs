@@ -30,6 +30,7 @@ mod takers;
 #[cfg(test)]
 mod tests;
 mod warnings;
+mod writes;
 
 use std::{
     collections::HashMap,

@@ -4,7 +4,7 @@ use std::{
     collections::HashMap,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
 };
 
@@ -42,9 +42,11 @@ pub(super) struct Running {
     table: TableGroup,
     started: Instant,
     state: Mutex<State>,
-    /// The last even and the last odd write that is committed; loading is the first. Callers wait for one of the next two, so
-    /// a commit wakes only its own.
+    /// The last even and the last odd write that is committed; loading is the first. Under load, callers wait for one of
+    /// the next two, so a commit wakes only its own.
     committed: [watch::Sender<u64>; 2],
+    /// Whether the driver can begin no write before one has ended.
+    is_saturated: AtomicBool,
     pub(super) end: watch::Sender<Option<Error>>,
     /// Wakes the driver.
     pub(super) work: Notify,
@@ -108,6 +110,7 @@ impl Running {
             started: Instant::now(),
             state: Mutex::default(),
             committed: Default::default(),
+            is_saturated: AtomicBool::new(false),
             end: watch::Sender::default(),
             work: Notify::new(),
 
@@ -185,13 +188,17 @@ impl Running {
 
     /// Makes sure that the driver sees all changes up to now, also if this is cancelled.
     pub(super) async fn wake_soon(&self) {
-        let writes = self.state.locked().writes;
-        // Otherwise the end of its write wakes it.
-        if writes <= *self.committed(writes).borrow() {
+        // Otherwise the end of a write wakes it. The lock of the state orders this after the changes.
+        if !self.is_saturated.load(Relaxed) {
             let _wake = Wake(&self.work);
             // The other calls that are ready on this thread get into the same write, such as the take that follows an ack.
             yield_now().await;
         }
+    }
+
+    /// The driver must look at the state after it has set this to false.
+    pub(super) fn set_saturated(&self, is_saturated: bool) {
+        self.is_saturated.store(is_saturated, Relaxed);
     }
 
     pub(super) fn set_committed(&self, write: u64) {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::{FutureExt as _, poll};
+use kelda_consensus::Groups;
 use kelda_machine::consumer_group::{Found, PartitionId};
 use kelda_proto::{
     internal::v1::{GroupSubmit, GroupTake, GroupTerms, MemberStream, StoredMember},
@@ -14,7 +15,7 @@ use tokio::{task::yield_now, time::timeout};
 use super::{calls::ConsumerGroupCall as _, *};
 use crate::{
     consumer_groups::wire::Header,
-    testing::{TOPIC, broker_with_partitions},
+    testing::{TOPIC, broker_with_partitions, found_catalog, raft_groups_with_gate},
 };
 
 /// Shorter than a lease.
@@ -22,12 +23,16 @@ const WAIT: Duration = Duration::from_secs(20);
 
 /// A queue with one record, and what keeps it running.
 async fn queue() -> (Arc<Running>, impl Sized) {
+    queue_in(&raft_groups_with_gate().0).await
+}
+
+async fn queue_in(raft_groups: &Groups) -> (Arc<Running>, impl Sized + use<>) {
     let (broker, mut tasks) = broker_with_partitions(1).await;
     // They would delete a table that the catalog lacks.
     tasks.shutdown().await;
     let context = Arc::clone(&broker.consumer_groups().coordinators);
-    let table = context
-        .raft_groups
+    found_catalog(raft_groups).await;
+    let table = raft_groups
         .open_table(RaftGroupId(99), &[NodeId(1)])
         .await
         .expect("a new table opens");
@@ -51,7 +56,7 @@ async fn queue() -> (Arc<Running>, impl Sized) {
         .await
         .expect("created");
     add_record(&running, 0);
-    (running, (broker, stop))
+    (running, (broker, stop, raft_groups.clone()))
 }
 
 fn add_record(running: &Running, offset: i64) {
@@ -108,6 +113,36 @@ async fn a_receive_that_is_cancelled_during_or_after_the_write_of_its_lease_cost
     }
     let taken = running.take(None, None, &take, WAIT).await.unwrap();
     assert_eq!(taken.leases[0].attempts, [1]);
+}
+
+#[tokio::test]
+async fn with_a_commit_blocked_the_next_lease_is_proposed_and_none_is_delivered() {
+    let (raft_groups, commits) = raft_groups_with_gate();
+    let ((running, _alive), take) = (queue_in(&raft_groups).await, one_record());
+    running.commit().await;
+    let (blocked, mut takes) = (commits.lock().await, Vec::new());
+    let before = running.with_state(|state, _| state.writes);
+    for offset in 1..=2 {
+        let mut taking = running.take(None, None, &take, WAIT).boxed();
+        assert!(poll!(&mut taking).is_pending());
+        let proposed = async {
+            while running.change(|state, _| state.writes) < before + offset {
+                yield_now().await;
+            }
+        };
+        timeout(WAIT, proposed)
+            .await
+            .expect("it does not wait for the commit");
+        add_record(&running, offset.cast_signed());
+        takes.push(taking);
+    }
+    for taking in &mut takes {
+        assert!(poll!(taking).is_pending());
+    }
+    drop(blocked);
+    for (taking, offset) in takes.into_iter().zip(0..) {
+        assert_eq!(taking.await.unwrap().leases[0].offsets, [offset]);
+    }
 }
 
 #[tokio::test]
