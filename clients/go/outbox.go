@@ -16,6 +16,8 @@ const (
 	recentSequences = 32
 	// flyingMax keeps the batches of a slow broker large, and still lets many partitions share a sync.
 	flyingMax = 256
+	// busyRecords in flight make further ones wait for a common batch. With fewer, that saves little and costs a sync.
+	busyRecords = 4
 	// flyingBytesMax keeps appends that wait for a quota from holding up the other calls of their connection.
 	flyingBytesMax = 8 << 20
 	// refusalsMax is the number of errors after which a batch is not late for a quota, although its repeats may use one up.
@@ -96,18 +98,18 @@ func (o *outbox) next(now time.Time) (b *batch, dueAt time.Time) {
 	if o.unacked >= min(o.window, flyingMax) {
 		return nil, time.Time{}
 	}
-	bytes := 0
+	bytes, records := 0, 0
 	for _, b := range o.flying {
 		if b.correlationID == 0 {
 			return o.send(b), time.Time{}
 		}
-		bytes += len(b.encoded)
+		bytes, records = bytes+len(b.encoded), records+b.count
 	}
 	o.isRewound = o.isRewound && len(o.flying) > 0
 	if o.hasHole || o.isRewound || bytes >= flyingBytesMax {
 		return nil, time.Time{}
 	}
-	if o.isEager && len(o.flying) == 0 {
+	if o.isEager && records < busyRecords {
 		o.press()
 	}
 	b, dueAt = o.takeDue(now, func(b *batch) bool {

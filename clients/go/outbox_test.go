@@ -194,11 +194,25 @@ func TestAKeyChoosesThePartitionEvenIfItIsEmpty(t *testing.T) {
 	}
 }
 
-func TestByDefaultABatchWaitsOnlyWhileAnotherIsInFlight(t *testing.T) {
+func TestByDefaultAFewRecordsDoNotWaitForEachOther(t *testing.T) {
 	o := newOutbox()
 	o.isEager = true
+	for _, want := range []string{"0/0", "0/1", "0/2", "0/3", ""} {
+		o.put(0, t0)
+		equal(t, o.sent(t0), want)
+	}
+	o.accept(o.flying[0])
+	equal(t, o.sent(t0), "0/4")
+}
+
+func TestByDefaultABatchOfABusyProducerWaitsWhileAnotherIsInFlight(t *testing.T) {
+	o := newOutbox()
+	o.isEager = true
+	o.putFull(2, t0)
+	o.putFull(2, t0)
 	first := o.put(0, t0)
-	equal(t, o.sent(t0), "0/0")
+	o.press()
+	equal(t, o.sent(t0), "2/0 2/1 0/0")
 	o.put(0, t0)
 	o.put(1, t0)
 	equal(t, o.sent(t0), "")
@@ -226,11 +240,13 @@ func TestRecordsWithoutAKeyStayForAMomentAndWhileTheirBatchIsOpen(t *testing.T) 
 }
 
 func TestRecordsWithoutAKeyWaitForTheAckOfTheirPartitionOnlyIfThereIsNoOther(t *testing.T) {
-	for partitions, want := range map[int32]string{1: "", 2: "0/1"} {
+	for partitions, want := range map[int32]string{1: "", 2: "0/4"} {
 		o := newOutbox()
 		o.isEager, o.partitionCount = true, partitions
-		o.put(anyPartition, t0)
-		equal(t, o.sent(t0), "0/0")
+		for sequence := range busyRecords {
+			o.put(anyPartition, t0)
+			equal(t, o.sent(t0), fmt.Sprint("0/", sequence))
+		}
 		o.put(anyPartition, t0)
 		equal(t, o.sent(t0), "")
 		equal(t, o.sent(t0.Add(o.linger)), want)

@@ -44,19 +44,29 @@ test("a batch lingers, but a full one passes it", () => {
   assert.deepEqual(sent(8, 50), ["2:0/0", "3:1/1"]);
 });
 
-test("by default, batches go at once while nothing is in flight, and fill otherwise", () => {
+test("by default, a few records do not wait for each other", () => {
+  const { add, sent } = setUp({ lingerMs: producerSettings({}).lingerMs, batchBytes: 1000 });
+  const counts = [0, 1, 2, 3, 4].map((now) => {
+    add(0, now);
+    return sent(8, now).length;
+  });
+  assert.deepEqual(counts, [1, 1, 1, 1, 0]);
+});
+
+test("by default, batches go at once while nothing is in flight, and fill under load", () => {
   const { outbox, add, sent } = setUp({
     lingerMs: producerSettings({}).lingerMs,
     batchBytes: 1000,
-    batchRecords: 2,
+    batchRecords: 4,
   });
-  for (const partition of [0, 1]) add(partition);
+  for (const partition of [0, 0, 0, 1]) add(partition);
   assert.deepEqual(sent(), ["1:0/0", "2:1/0"]);
-  for (const now of [1, 2]) {
+  for (const now of [1, 1, 2]) {
     add(0, now);
     assert.deepEqual(sent(8, now), []);
   }
   for (const id of [1n, 2n]) outbox.acknowledge(id, 0n);
+  add(0, 3);
   assert.deepEqual(sent(8, 3), ["3:0/1"]);
   add(1, 4);
   add(0, 4);

@@ -238,19 +238,20 @@ async def test_a_close_raises_a_loss_beyond_the_errors_that_are_kept(
         await client.close()
 
 
-async def test_a_record_waits_only_while_another_is_in_flight(
+async def test_a_record_waits_only_while_four_are_in_flight(
     broker: Broker, client: kelda.Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("kelda._producer.accumulator._BUSY_LINGER", 3600)
     async with client.producer("t") as producer:
         with broker._lock:
-            await producer.send(b"alone", partition=0)
+            for value in VALUES[:4]:
+                await producer.send(value, partition=0)
             await until(lambda: producer._sender.outbox.is_flying)
             for value in VALUES:
                 last = await producer.send(value, partition=0)
                 await asyncio.sleep(0)
         await last
-    assert broker.sessions[0, 0] == [0, 1]
+    assert broker.sessions[0, 0][-1] == 4
 
 
 async def test_a_producer_obeys_updates(broker: Broker, client: kelda.Client) -> None:
@@ -279,10 +280,23 @@ async def test_an_idle_producer_reconnects_to_learn_of_partitions(
         await until(lambda: producer._accumulator.partition_count == 3)
 
 
+def test_a_few_records_do_not_wait_for_each_other() -> None:
+    accumulator = Accumulator(batch_bytes=100, buffer_bytes=100, linger=None)
+    accumulator.welcome(ProduceWelcome(limits=LIMITS, partition_count=1), first=True)
+    sent: list[Batch] = []
+    for now in range(6):
+        accumulator.add(b"", 0, None, now=now)
+        accumulator.note_flying(sent, now=now)
+        sent += filter(None, [accumulator.take(now=now)])
+    assert [batch.count for batch in sent] == [1, 1, 1, 1]
+
+
 def test_a_batch_in_flight_holds_up_only_its_own_partition_until_a_flush() -> None:
     accumulator = Accumulator(batch_bytes=100, buffer_bytes=100, linger=None)
     accumulator.welcome(ProduceWelcome(limits=LIMITS, partition_count=2), first=True)
-    accumulator.note_flying([Batch(0, 0)], now=0)
+    busy = Batch(0, 0)
+    busy.count = 4
+    accumulator.note_flying([busy], now=0)
     for partition in range(2):
         accumulator.add(b"", partition, None, now=0)
     assert [batch.partition for batch in iter(lambda: accumulator.take(now=1), None)] == [1]

@@ -18,8 +18,9 @@ export interface ProducerOptions extends CallOptions {
   /** The compression of batches. It runs on the event loop. Default `"none"`. */
   compression?: Compression | undefined;
   /**
-   * Milliseconds that a batch waits for more records. By default it waits only for the acks of the
-   * batches that were in flight at its first record; for those of other partitions, at most 5 ms.
+   * Milliseconds that a batch waits for more records. By default it waits only while four or more
+   * records are in flight, and only for the acks of the batches that were in flight at its first
+   * record; for those of other partitions, at most 5 ms.
    */
   lingerMs?: number | undefined;
   /** Bytes of a full batch before compression, up to the limit of the topic. Default 256 KiB. */

@@ -10,6 +10,8 @@ import { Losses } from "./losses.js";
 const RENEWED_SENDS_MAX = 3;
 /** A batch waits no longer for the acks of other partitions, which may have no leader. */
 const NEIGHBOUR_WAIT_MS = 5;
+/** With fewer records in flight, a common batch saves little and costs a sync. */
+const BUSY_RECORDS = 4;
 /** Records without a key stay so long on a partition: a slow sender moves on with each of them. */
 const STAY_MS = 10;
 /** Eight batches of a megabyte stay well below the 16 MiB that would hold a connection up. */
@@ -276,9 +278,14 @@ export class Outbox {
     }
     if (!this.#isOpen(batch)) return bornAt;
     if (lingerMs !== undefined) return bornAt + lingerMs;
-    if ((this.#sent[0]?.firstSentAt ?? bornAt) >= bornAt) return bornAt;
+    if (!this.#isBusy() || (this.#sent[0]?.firstSentAt ?? bornAt) >= bornAt) return bornAt;
     const isBehind = this.#sent.some((it) => it.partition === partition && it.firstSentAt < bornAt);
     return isBehind && !isSticky ? Number.POSITIVE_INFINITY : bornAt + NEIGHBOUR_WAIT_MS;
+  }
+
+  #isBusy(): boolean {
+    const oldest = this.#sent.slice(0, BUSY_RECORDS);
+    return oldest.reduce((sum, batch) => sum + batch.writer.count, 0) >= BUSY_RECORDS;
   }
 
   /** A batch goes on filling while the window is full, however long it has lingered. */

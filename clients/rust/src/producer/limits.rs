@@ -50,6 +50,7 @@ impl Limits {
             batch_bytes,
             batch_records: options.batch_records.clamp(1, self.rules.batch_records_max),
             linger: options.linger,
+            has_session: options.acks != v1::Acks::None,
             batches_max: options.batches_max(),
             window: options.window(),
             buffer_bytes_max: options

@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 _HEADER_KEY_BYTES_MAX = 255
 # Without a linger, a batch waits so long at most for those of other partitions, which may be slow.
 _BUSY_LINGER = 0.005
+# With fewer records in flight, a common batch saves little and costs a sync.
+_BUSY_RECORDS = 4
 # Records without a key stay so long on a partition: a slow sender moves on with each of them.
 _STAY = 0.01
 
@@ -166,7 +168,7 @@ class Accumulator:
         if self._is_eager:
             with self._lock:
                 self._busy = {batch.partition for batch in batches}
-                if not batches:
+                if sum(batch.count for batch in batches[:_BUSY_RECORDS]) < _BUSY_RECORDS:
                     self._due_until = max(self._due_until, now)
 
     def pending_records(self) -> int:

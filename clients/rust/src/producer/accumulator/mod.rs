@@ -17,6 +17,9 @@ use super::ProducerOptions;
 use super::delivery::{Completion, Delivery};
 use sticky::Sticky;
 
+/// With fewer records in flight, a common batch saves little and costs a sync.
+const BUSY_RECORDS: u32 = 4;
+
 /// When a batch is full or due, and how much may be held.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bounds {
@@ -26,6 +29,8 @@ pub(super) struct Bounds {
     pub(super) batch_records: usize,
     /// Age at which a batch is sealed though it is not full.
     pub(super) linger: Duration,
+    /// Only sequences keep the order of batches that are in flight together, if one of them is repeated.
+    pub(super) has_session: bool,
     /// With so many sealed batches without a result, only a partition that has none may seal one.
     pub(super) batches_max: usize,
     /// Most sealed batches without a result.
@@ -86,7 +91,8 @@ pub(super) struct Accumulator {
     sealed: VecDeque<Sealed>,
     /// Partitions of all batches without a result, by their id.
     unresolved: BTreeMap<u64, u32>,
-    sealed_count: usize,
+    /// Record counts of the sealed batches without a result, by their id.
+    sealed_records: BTreeMap<u64, u32>,
     /// Ids of the sealed batches of each partition, from its oldest without a result on. None is empty.
     in_flight: HashMap<u32, VecDeque<u64>>,
     buffered_bytes: usize,
@@ -109,7 +115,7 @@ impl Accumulator {
             ready: BTreeMap::new(),
             sealed: VecDeque::new(),
             unresolved: BTreeMap::new(),
-            sealed_count: 0,
+            sealed_records: BTreeMap::new(),
             in_flight: HashMap::new(),
             buffered_bytes: 0,
             next_id: 0,
@@ -216,7 +222,7 @@ impl Accumulator {
             let next = self.open.get(&partition);
             self.ready.extend(next.map(|open| (open.id, partition)));
         }
-        self.sealed_count -= 1;
+        self.sealed_records.remove(&id);
         self.buffered_bytes -= bytes;
     }
 
@@ -307,10 +313,19 @@ impl Accumulator {
 
     /// The time and partition of the oldest open batch that waits for no ack.
     fn first_due(&self) -> Option<(Instant, u32)> {
-        if self.sealed_count >= self.bounds.window {
+        if self.sealed_records.len() >= self.bounds.window {
             return None;
         }
-        let pressed = self.by_age.range(..self.due_below).take(1);
+        let counts = self.sealed_records.values().take(BUSY_RECORDS as usize);
+        let is_light = self.bounds.lingers_for_acks()
+            && self.bounds.has_session
+            && counts.sum::<u32>() < BUSY_RECORDS;
+        let due_below = if is_light {
+            self.next_id
+        } else {
+            self.due_below
+        };
+        let pressed = self.by_age.range(..due_below).take(1);
         let mut oldest = pressed.chain(&self.ready);
         let (id, partition) = oldest.find(|(_, partition)| self.has_room(**partition))?;
         let mut due = self.open.get(partition)?.born;
@@ -321,14 +336,14 @@ impl Accumulator {
     }
 
     fn has_room(&self, partition: u32) -> bool {
-        let is_below_max = self.sealed_count < self.bounds.batches_max;
+        let is_below_max = self.sealed_records.len() < self.bounds.batches_max;
         if self.bounds.window <= self.bounds.batches_max {
             return is_below_max;
         }
         match self.in_flight.get(&partition) {
             // A wide window leaves it to the client to stay among the sequences that the broker remembers.
             Some(ids) => is_below_max && ids.len() < limits::SESSION_RECENT_MAX,
-            None => self.sealed_count < self.bounds.window,
+            None => self.sealed_records.len() < self.bounds.window,
         }
     }
 
@@ -342,7 +357,7 @@ impl Accumulator {
         };
         self.by_age.remove(&open.id);
         self.ready.remove(&open.id);
-        self.sealed_count += 1;
+        self.sealed_records.insert(open.id, open.record_count);
         self.in_flight
             .entry(partition)
             .or_default()

@@ -18,9 +18,20 @@ fn bounds() -> Bounds {
         batch_bytes: 100,
         batch_records: 4,
         linger: LINGER,
+        has_session: true,
         batches_max: 2,
         window: 2,
         buffer_bytes_max: 400,
+    }
+}
+
+/// The default linger, and room for many batches.
+fn automatic() -> Bounds {
+    Bounds {
+        linger: ProducerOptions::default().linger,
+        batches_max: 8,
+        window: 8,
+        ..bounds()
     }
 }
 
@@ -245,21 +256,22 @@ proptest! {
 }
 
 #[test]
-fn by_default_a_batch_waits_only_while_another_of_its_partition_is_on_its_way() {
-    let (now, linger) = (Instant::now(), ProducerOptions::default().linger);
-    let mut accumulator = Accumulator::new(Bounds { linger, ..bounds() }, 2, Some(0));
-    let mut sealed = Vec::from_iter((0..3).filter_map(|_| {
+fn by_default_a_batch_waits_only_under_load_and_for_those_of_its_partition() {
+    let now = Instant::now();
+    let mut accumulator = Accumulator::new(automatic(), 2, Some(0));
+    let sealed = Vec::from_iter((0..6).filter_map(|_| {
         push(&mut accumulator, &record(None, 1), now);
         accumulator.seal_due(now);
         accumulator.take_sealed()
     }));
-    let first = sealed.remove(0);
-    assert_eq!((first.record_count, sealed.len()), (1, 0));
+    assert!(sealed.iter().map(|it| it.record_count).eq([1; 4]));
     assert_eq!(accumulator.next_due(), None);
     accumulator.push(&LogRecord::default(), Some(1), 0, false, now);
     accumulator.seal_due(now);
     assert_eq!(take_all(&mut accumulator), [(1, 1)]);
-    accumulator.resolve(first.id, first.records.len());
+    for batch in sealed {
+        accumulator.resolve(batch.id, batch.records.len());
+    }
     accumulator.seal_due(now);
     assert_eq!(take_all(&mut accumulator), [(0, 2)]);
 }
@@ -317,12 +329,26 @@ fn records_without_a_key_stay_for_a_moment_and_while_their_batch_is_open() {
 }
 
 #[test]
+fn without_a_session_a_batch_waits_for_the_one_before_it() {
+    let now = Instant::now();
+    let bounds = Bounds {
+        has_session: false,
+        ..automatic()
+    };
+    let mut accumulator = Accumulator::new(bounds, 1, None);
+    for _ in 0..3 {
+        push(&mut accumulator, &record(Some(0), 1), now);
+        accumulator.seal_due(now);
+    }
+    assert_eq!(take_all(&mut accumulator), [(0, 1)]);
+}
+
+#[test]
 fn a_batch_that_only_stays_on_its_partition_waits_for_no_ack() {
-    let (now, linger) = (Instant::now(), ProducerOptions::LINGER_AUTO);
-    for (partition_count, key, sent) in [(2, None, 2), (1, None, 1), (2, Some(0), 1)] {
-        let mut accumulator =
-            Accumulator::new(Bounds { linger, ..bounds() }, partition_count, None);
-        for _ in 0..3 {
+    let now = Instant::now();
+    for (partition_count, key, sent) in [(2, None, 6), (1, None, 4), (2, Some(0), 4)] {
+        let mut accumulator = Accumulator::new(automatic(), partition_count, None);
+        for _ in 0..6 {
             push(&mut accumulator, &record(key, 1), now);
             accumulator.seal_due(now);
         }

@@ -4,6 +4,7 @@ import io.kelda.v1.Header;
 import io.kelda.v1.Limits;
 import io.kelda.v1.LogRecord;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.LinkedHashSet;
 import java.util.Map;
 import java.util.NavigableMap;
@@ -17,7 +18,7 @@ import java.util.concurrent.ThreadLocalRandom;
  * no result yet. Pure bookkeeping: time is an argument.
  */
 final class Accumulator {
-  /** As a linger: a batch waits only while an earlier one of its partition is in flight. */
+  /** As a linger: a batch waits only under load, for an earlier one of its partition. */
   static final long ADAPTIVE = -1;
 
   private static final int HEADER_KEY_BYTES_MAX = 255;
@@ -28,12 +29,17 @@ final class Accumulator {
   /** So many of their batches need not wait for each other, as if they had moved on. */
   private static final int STICKY_IN_FLIGHT_MAX = 4;
 
+  /** With fewer records in flight, a common batch saves little and costs a sync. */
+  private static final int BUSY_RECORDS = 4;
+
   private final int batchBytes;
   private final long bufferBytes;
   private final long linger;
 
   /** Batches in flight by partition, so that a slow partition makes no other linger. */
   private final Map<Integer, Integer> inFlight = new HashMap<>();
+
+  private final Set<Batch> taken = new HashSet<>();
 
   /** Oldest first. */
   private final Set<Batch> waiting = new LinkedHashSet<>();
@@ -150,11 +156,13 @@ final class Accumulator {
 
   /** The oldest batch that is full or has lingered enough; null if there is none. */
   Batch due(long now) {
+    boolean isLight =
+        taken.size() < BUSY_RECORDS && taken.stream().mapToInt(Batch::count).sum() < BUSY_RECORDS;
     for (Batch batch : waiting) {
       int aheadMax = batch.isSticky ? Math.min(partitionCount, STICKY_IN_FLIGHT_MAX) : 1;
       boolean isRipe =
           linger == ADAPTIVE
-              ? inFlight.getOrDefault(batch.partition, 0) < aheadMax
+              ? isLight || inFlight.getOrDefault(batch.partition, 0) < aheadMax
               : batch.bornAt + linger <= now;
       if (isRipe || open.get(batch.partition) != batch) {
         return batch;
@@ -182,6 +190,7 @@ final class Accumulator {
   /** The batch waits no more, but keeps its share of the buffer until it is resolved. */
   Batch take(Batch batch) {
     waiting.remove(batch);
+    taken.add(batch);
     inFlight.merge(batch.partition, 1, Integer::sum);
     open.remove(batch.partition, batch);
     return batch;
@@ -194,6 +203,7 @@ final class Accumulator {
 
   void resolve(Batch batch) {
     unresolved.remove(batch.id);
+    taken.remove(batch);
     inFlight.compute(batch.partition, (partition, count) -> count == 1 ? null : count - 1);
     weight -= batch.weight();
   }

@@ -305,8 +305,8 @@ public final class Producer implements AutoCloseable {
     }
 
     /**
-     * Sets how long a batch waits for more records. By default it waits only while an earlier one
-     * of its partition is in flight.
+     * Sets how long a batch waits for more records. By default it waits only while four or more
+     * records are in flight, and only for an earlier batch of its partition.
      *
      * @param linger it ends after half of the delivery timeout at the latest
      * @return this builder

@@ -86,10 +86,23 @@ class AccumulatorTest {
   }
 
   @Test
+  void withoutALingerAFewRecordsDoNotWaitForEachOther() {
+    var adaptive = new Accumulator(1000, 1500, Accumulator.ADAPTIVE);
+    adaptive.update(Fixtures.WELCOME.getLimits(), 1);
+    for (int sent = 0; sent < 4; sent++) {
+      adaptive.add(record(null, "x"), OptionalInt.of(0), Fixtures.result(), 0);
+      assertEquals(1, adaptive.take(adaptive.due(0)).count());
+    }
+    adaptive.add(record(null, "x"), OptionalInt.of(0), Fixtures.result(), 0);
+    assertNull(adaptive.due(1_000));
+  }
+
+  @Test
   void withoutALingerABatchIsDueAtOnceUnlessItsPartitionHasOneInFlight() {
     var adaptive = new Accumulator(1000, 1500, Accumulator.ADAPTIVE);
     adaptive.update(Fixtures.WELCOME.getLimits(), 3);
-    adaptive.add(THIRD, OptionalInt.of(0), Fixtures.result(), 0);
+    IntStream.range(0, 4)
+        .forEach(it -> adaptive.add(record(null, "x"), OptionalInt.of(0), Fixtures.result(), 0));
     Batch first = adaptive.take(adaptive.due(0));
     IntStream.of(0, 0, 1)
         .forEach(it -> adaptive.add(THIRD, OptionalInt.of(it), Fixtures.result(), 0));

@@ -357,19 +357,13 @@ class ProducerTest {
   }
 
   @Test
-  void recordsGatherWhileOneIsInFlightAndAFullBacklogIsRetried() throws Exception {
+  void aFullBacklogIsRetried() throws Exception {
     var first = open(client.producer("t"));
-    first.producer.send(RECORD);
-    ProduceAppend append = first.take();
-    first.producer.send(RECORD);
-    first.refuse(append, status(Status.Code.RESOURCE_EXHAUSTED, "BACKLOG_FULL"));
+    var result = first.producer.send(RECORD);
+    first.refuse(first.take(), status(Status.Code.RESOURCE_EXHAUSTED, "BACKLOG_FULL"));
     var it = new Opened(first.producer, welcome());
-    append = it.take();
-    it.producer.send(RECORD);
-    it.acknowledge(append);
-    append = it.take();
-    it.acknowledge(append);
-    assertEquals(2, append.getBatch().getRecordCount());
+    it.acknowledge(it.take());
+    result.get();
   }
 
   @Test
