@@ -134,6 +134,11 @@ bench-peers: tools
 	python3 -B bench/peers --kelda target/$(OPTIMISED)/kelda
 	python3 -B bench/report
 
+# Counts the instructions, allocations, system calls and syncs for each record, and compares them with bench/counts.tsv.
+counts: tools
+	$(AS_SHIPPED) cargo build --profile measure --locked -p kelda-cli
+	python3 -B bench/peers/counts.py target/measure/kelda $(if $(RECORD),--record)
+
 bench-console: console-tools
 	$(RELEASE)
 	KELDA=target/$(OPTIMISED)/kelda node bench/console/main.js

@@ -57,20 +57,34 @@ func loneTransaction(s system) figures {
 	})
 }
 
+// loneJob sends a job a while after a worker has got the one before it, so that no two jobs share a commit.
+func loneJob(s system) figures {
+	handled := make(chan struct{}, 1)
+	go s.work(ctx, func([]byte) { handled <- struct{}{} })
+	producer := s.connect()
+	result := oneAtATime(s, func(number int) {
+		producer.produce(number, numbered(number))
+		<-handled
+		time.Sleep(15 * time.Millisecond)
+	})
+	expect("unsettled", s.unsettled, 0)
+	return result
+}
+
 // oneAtATime times a call that stores one record in each partition.
 func oneAtATime(s system, call func(number int)) figures {
 	count := 0
-	run := func(length time.Duration) (waits []time.Duration) {
-		for end := time.Now().Add(length); time.Now().Before(end); count++ {
+	run := func(length time.Duration, least int) (waits []time.Duration) {
+		for end := time.Now().Add(length); time.Now().Before(end) || len(waits) < least; count++ {
 			start := time.Now()
 			call(count)
 			waits = append(waits, time.Since(start))
 		}
 		return waits
 	}
-	run(warmUp)
+	run(warmUp, 0)
 	meter := startMeter()
-	waits := run(measured())
+	waits := run(measured(), *leastRecords)
 	result := meter.stop(len(waits)).withPercentiles(waits)
 	expect("stored", s.stored, count**partitions)
 	return result

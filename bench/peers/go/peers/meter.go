@@ -6,6 +6,7 @@ import (
 	"iter"
 	"log"
 	"os"
+	"os/exec"
 	"runtime/pprof"
 	"slices"
 	"strconv"
@@ -27,6 +28,7 @@ func startMeter() meter {
 	if *cpuProfile != "" {
 		load.OK(pprof.StartCPUProfile(load.Must(os.Create(*cpuProfile))))
 	}
+	tellCallgrind("instrumentation", "on")
 	return meter{broker: cpuSeconds(*brokerPID), client: cpuSeconds(os.Getpid()), start: time.Now()}
 }
 
@@ -36,11 +38,19 @@ func (m meter) stop(records int) figures {
 	}
 	count := float64(records)
 	rate := count / time.Since(m.start).Seconds()
+	tellCallgrind("dump")
 	return figures{
+		"records":       count,
 		"rate":          rate,
 		"megabytes":     rate * float64(*recordBytes) / 1e6,
 		"broker_cpu_us": (cpuSeconds(*brokerPID) - m.broker) * 1e6 / count,
 		"client_cpu_us": (cpuSeconds(os.Getpid()) - m.client) * 1e6 / count,
+	}
+}
+
+func tellCallgrind(command ...string) {
+	if *callgrind {
+		load.OK(exec.Command("vgdb", append([]string{"--pid=" + strconv.Itoa(*brokerPID)}, command...)...).Run())
 	}
 }
 

@@ -46,7 +46,7 @@ func callers(s system) figures {
 	// The first record of a partition opens it, so the warm-up goes round several times.
 	run(warmUp, int64(*partitions)*5)
 	meter := startMeter()
-	waits := run(measured(), 0)
+	waits := run(measured(), sent.Load()+int64(*leastRecords))
 	result := meter.stop(len(waits)).withPercentiles(waits)
 	expect("stored", s.stored, int(sent.Load()))
 	return result
