@@ -45,7 +45,7 @@ mod readiness;
 mod route;
 #[path = "core/space.rs"]
 mod space;
-#[path = "core/tenure.rs"]
+#[path = "core/tenure/mod.rs"]
 mod tenure;
 #[path = "core/timing.rs"]
 mod timing;

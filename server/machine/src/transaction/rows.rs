@@ -92,6 +92,8 @@ pub enum Unwritten {
 #[derive(Debug)]
 pub struct Write<'a> {
     table: &'a Table,
+    /// The rows of the writes that are under way.
+    earlier: BTreeMap<Bytes, Option<Bytes>>,
     rows: BTreeMap<Bytes, Option<Bytes>>,
     /// Of the table after the write, at most.
     bytes: usize,
@@ -103,9 +105,25 @@ impl<'a> Write<'a> {
         let bytes = table.bytes().max(ROWS.len() + FRAMING_BYTES);
         Self {
             table,
+            earlier: BTreeMap::new(),
             rows: BTreeMap::new(),
             bytes,
         }
+    }
+
+    /// A write behind others, whose rows come in their order. The table may have some of them already.
+    pub fn behind<'r>(table: &'a Table, earlier: impl Iterator<Item = &'r TableRow>) -> Self {
+        let mut write = Self::new(table);
+        for TableRow { key, value } in earlier {
+            write.bytes = resized(write.bytes, key, write.value(key), value.as_ref());
+            write.earlier.insert(key.clone(), value.clone());
+        }
+        write
+    }
+
+    fn value(&self, key: &Bytes) -> Option<&Bytes> {
+        let changed = self.rows.get(key).or_else(|| self.earlier.get(key));
+        changed.map_or_else(|| self.table.rows(ROWS)?.get(key), Option::as_ref)
     }
 
     /// Adds all changes, each of another row, or none.
@@ -117,13 +135,11 @@ impl<'a> Write<'a> {
             expected,
         } in &changes
         {
-            let stored = || self.table.rows(ROWS)?.get(key);
-            let old = self.rows.get(key).map_or_else(stored, Option::as_ref);
+            let old = self.value(key);
             if expected.as_ref().is_some_and(|it| it.as_ref() != old) {
                 return Err(Unwritten::Changed);
             }
-            let size = |value: &Bytes| key.len() + value.len() + FRAMING_BYTES;
-            bytes = (bytes + value.as_ref().map_or(0, size)).saturating_sub(old.map_or(0, size));
+            bytes = resized(bytes, key, old, value.as_ref());
         }
         if bytes > BYTES_MAX {
             return Err(Unwritten::Full);
@@ -145,4 +161,10 @@ impl<'a> Write<'a> {
             rows: rows.collect(),
         }
     }
+}
+
+/// The size of a table after one row has changed.
+fn resized(bytes: usize, key: &[u8], old: Option<&Bytes>, new: Option<&Bytes>) -> usize {
+    let size = |value: &Bytes| key.len() + value.len() + FRAMING_BYTES;
+    (bytes + new.map_or(0, size)).saturating_sub(old.map_or(0, size))
 }

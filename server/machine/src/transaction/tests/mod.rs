@@ -55,6 +55,23 @@ fn a_refused_change_leaves_the_others_of_its_write_alone() {
 }
 
 #[test]
+fn a_write_sees_the_rows_of_earlier_ones_whether_they_are_applied_or_not() {
+    let half = |key| RowChange::put(key, vec![0; BYTES_MAX / 2]);
+    let create = || RowChange::put("a", "1").expecting(None);
+    let mut table = Table::default();
+    let mut earlier = Write::new(&table);
+    earlier.add(vec![create(), half("b")]).unwrap();
+    let earlier = earlier.finish();
+    for _ in ["under way", "applied"] {
+        let mut write = Write::behind(&table, earlier.rows.iter());
+        assert_eq!(write.add(vec![create()]), Err(Unwritten::Changed));
+        assert_eq!(write.add(vec![half("c")]), Err(Unwritten::Full));
+        assert_eq!(write.add(vec![RowChange::delete("b"), half("c")]), Ok(()));
+        table.apply(&earlier).unwrap();
+    }
+}
+
+#[test]
 fn an_owner_leaves_room_for_others_and_gets_its_own_back_by_age() {
     let mut all = Keys::default();
     assert!(all.has_room(1, keys::BYTES_MAX / 2));

@@ -20,9 +20,8 @@ use super::{
     running::{Running, State},
     takers::Served,
     warnings::Warnings,
-    writes::Writes,
 };
-use crate::{Error, blocking::run_blocking, random};
+use crate::{Error, blocking::run_blocking, random, tenure::Writes};
 
 /// Changes that nobody waits for are written after this. So a record that is found and then leased costs one commit, not two.
 const LAZY: Duration = Duration::from_millis(100);
@@ -151,7 +150,7 @@ impl<'a> Driver<'a> {
                 self.writes.begin(self.tenure, write, commit).await?;
                 running.set_saturated(!self.writes.has_room());
             }
-            match self.writes.newest() {
+            match self.writes.iter_mut().next_back() {
                 Some(commit) => commit.served.extend(served),
                 None => self.respond(served),
             }

@@ -30,7 +30,6 @@ mod takers;
 #[cfg(test)]
 mod tests;
 mod warnings;
-mod writes;
 
 use std::{
     collections::HashMap,

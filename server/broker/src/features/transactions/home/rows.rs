@@ -1,13 +1,15 @@
-//! Reads and writes the rows of a home. One write is under way at a time, and all that comes meanwhile shares the next.
+//! Reads and writes the rows of a home. Under load one write is under way at a time, and all that comes meanwhile shares the next.
 
 use std::{
     ops::Bound,
+    pin::pin,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use bytes::Bytes;
 use kelda_machine::transaction::{ROWS, RowChange, Unwritten, Write};
+use kelda_proto::internal::v1::TableWrite;
 use kelda_types::lock::Locked as _;
 use tokio::{
     sync::{Notify, oneshot},
@@ -15,16 +17,23 @@ use tokio::{
 };
 
 use super::Tenure;
-use crate::{Error, TransactionError, tenure::ASK_AGAIN};
+use crate::{
+    Error, TransactionError,
+    tenure::{ASK_AGAIN, Writes},
+};
 
 /// Changes that nobody waits for are written after this, unless another write takes them along.
 const LAZY: Duration = Duration::from_millis(100);
+/// With so many callers in the writes under way, a common next write saves more than the wait for it costs.
+const LOADED_CALLERS: usize = 4;
 
 pub(super) const FULL: Error = Error::Overloaded {
     limit: "stored state of transactions",
 };
 
 type Done = oneshot::Sender<Result<(), Unwritten>>;
+/// What the callers of a write hear after its commit.
+type Results = Vec<(Done, Result<(), Unwritten>)>;
 
 /// The changes for the next write. Each belongs to a transaction or a call, so their limits bound it.
 #[derive(Default)]
@@ -37,6 +46,13 @@ impl Queue {
     fn push(&self, changes: Vec<RowChange>, done: Option<Done>) {
         self.waiting.locked().push((changes, done));
         self.added.notify_one();
+    }
+
+    async fn until_due(&self) {
+        while self.waiting.locked().is_empty() {
+            self.added.notified().await;
+        }
+        let _ = timeout(LAZY, self.until_awaited()).await;
     }
 
     async fn until_awaited(&self) {
@@ -107,27 +123,37 @@ impl Tenure {
     /// The task that writes. The tenure ends with it.
     pub(super) async fn write_rows(self: Arc<Self>) {
         let _ending = self.ended.clone().drop_guard();
+        let (mut writes, mut due) = (Writes::<Results>::new(), pin!(self.queue.until_due()));
         loop {
-            while self.queue.waiting.locked().is_empty() {
-                self.queue.added.notified().await;
-            }
-            let _ = timeout(LAZY, self.queue.until_awaited()).await;
-            let waiting = std::mem::take(&mut *self.queue.waiting.locked());
-            let mut results = Vec::new();
-            let write = {
-                let table = self.table.table();
-                let mut write = Write::new(&table);
-                for (changes, done) in waiting {
-                    results.extend(done.zip(Some(write.add(changes))));
+            let callers: usize = writes.iter_mut().map(|it| it.len()).sum();
+            let has_room = writes.has_room() && callers < LOADED_CALLERS;
+            // What each waits for is kept outside.
+            tokio::select! {
+                biased;
+                Some(committed) = writes.next(&self.ended) => {
+                    let Ok(results) = committed else { return };
+                    for (done, result) in results {
+                        let _ = done.send(result);
+                    }
                 }
-                write.finish()
-            };
-            if !matches!(self.table.write(self.term, &write).await, Ok(Ok(()))) {
-                return;
-            }
-            for (done, result) in results {
-                let _ = done.send(result);
+                () = &mut due, if has_room => {
+                    due.set(self.queue.until_due());
+                    let (write, results) = self.next_write(&writes);
+                    if writes.begin(&self, write, results).await.is_err() {
+                        return;
+                    }
+                }
             }
         }
+    }
+
+    fn next_write(&self, earlier: &Writes<Results>) -> (TableWrite, Results) {
+        let waiting = std::mem::take(&mut *self.queue.waiting.locked());
+        let table = self.table.table();
+        let (mut write, mut results) = (Write::behind(&table, earlier.rows()), Vec::new());
+        for (changes, done) in waiting {
+            results.extend(done.zip(Some(write.add(changes))));
+        }
+        (write.finish(), results)
     }
 }

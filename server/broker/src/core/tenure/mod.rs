@@ -2,6 +2,8 @@
 //!
 //! After any doubt about a commit the tenure ends, and with it all that was only in memory. The next one starts from the rows.
 
+mod writes;
+
 use std::{ops::Deref, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
@@ -14,6 +16,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+pub(crate) use self::writes::Writes;
 use crate::{Error, log::Stopped, timing::POLL_INTERVAL};
 
 /// How long a call waits for a new leader to begin its tenure.

@@ -1,6 +1,6 @@
-//! The writes of a consumer group that are on their way to their commit.
+//! The writes of a consumer group or a home that are on their way to their commit.
 //!
-//! Under a light load several are, so that a lease does not wait for the commit before it. The log may refuse one and take the
+//! Under a light load several are, so that a lease or a decision does not wait for the commit before it. The log may refuse one and take the
 //! next, so each also has the rows of those before it. Then any of them leaves a whole state in the table.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -12,8 +12,8 @@ use kelda_proto::internal::v1::{TableRow, TableWrite};
 use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 
-use super::ASK_AGAIN;
-use crate::{Error, tenure::Leadership};
+use super::{ASK_AGAIN, Leadership};
+use crate::Error;
 
 /// Writes that may be on their way at a time.
 const WRITES_MAX: usize = 4;
@@ -21,7 +21,7 @@ const WRITES_MAX: usize = 4;
 const LIGHT_BYTES_MAX: usize = 4 << 10;
 
 /// Each has a `T` for what is to happen after its commit.
-pub(super) struct Writes<T> {
+pub(crate) struct Writes<T> {
     /// The oldest first.
     writes: VecDeque<Write<T>>,
     /// So many of them did not fit into the table. A later one may still commit their rows.
@@ -39,7 +39,7 @@ struct Write<T> {
 }
 
 impl<T> Writes<T> {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             writes: VecDeque::new(),
             refused: 0,
@@ -47,23 +47,29 @@ impl<T> Writes<T> {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.writes.is_empty()
     }
 
     /// Whether another write may begin.
-    pub(super) fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         self.refused == 0
             && self.writes.len() < WRITES_MAX
             && self.writes.iter().map(|it| it.bytes).sum::<usize>() <= LIGHT_BYTES_MAX
     }
 
-    pub(super) fn newest(&mut self) -> Option<&mut T> {
-        self.writes.back_mut().map(|it| &mut it.then)
+    /// What is to happen after each commit, the oldest first.
+    pub(crate) fn iter_mut(&mut self) -> impl DoubleEndedIterator<Item = &mut T> {
+        self.writes.iter_mut().map(|it| &mut it.then)
     }
 
-    /// Proposes the changed rows of a consumer group, behind the earlier writes. If this fails, the tenure has ended.
-    pub(super) async fn begin(
+    /// The rows that they change, the oldest first. It has all of them only while there is room.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = &TableRow> {
+        self.writes.iter().flat_map(|it| &it.rows)
+    }
+
+    /// Proposes changed rows behind the earlier writes. If this fails, the tenure has ended.
+    pub(crate) async fn begin(
         &mut self,
         tenure: &Leadership,
         mut write: TableWrite,
@@ -91,7 +97,7 @@ impl<T> Writes<T> {
     }
 
     /// Waits for the commit of the oldest write, if there is one. Safe to cancel. No write may begin after an error.
-    pub(super) async fn next(
+    pub(crate) async fn next(
         &mut self,
         tenure_ended: &CancellationToken,
     ) -> Option<Result<T, Error>> {
@@ -120,8 +126,8 @@ impl<T> Writes<T> {
         if self.is_empty() {
             return rows;
         }
-        let earlier = self.writes.iter().flat_map(|it| it.rows.iter().cloned());
-        let newest: BTreeMap<_, _> = earlier.chain(rows).map(|it| (it.key, it.value)).collect();
+        let all = self.rows().cloned().chain(rows);
+        let newest: BTreeMap<_, _> = all.map(|it| (it.key, it.value)).collect();
         let newest = newest.into_iter();
         newest.map(|(key, value)| TableRow { key, value }).collect()
     }
