@@ -73,7 +73,7 @@ pub(super) async fn receive(
             records,
             bytes: TAKE_BYTES_MAX,
         }),
-        last_lease_id: 0,
+        ..GroupTake::default()
     };
     let deadline = Instant::now() + Duration::from_millis(wait_ms.unsigned_abs().into());
     loop {

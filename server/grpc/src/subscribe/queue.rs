@@ -60,10 +60,12 @@ impl QueueFeed {
                 records: within(credit.records, portion.records),
                 bytes: within(credit.bytes, portion.bytes),
             };
+            let has_quota = portion.records.min(portion.bytes) < u64::MAX;
             let take = GroupTake {
                 terms: None,
                 credit: Some(credit),
                 last_lease_id,
+                ahead_topic: if has_quota { String::new() } else { topic },
             };
             let mut delivery = caller
                 .take(take, TAKE_WAIT, &answer, consumed::append_leased)

@@ -16,6 +16,17 @@ pub const TAKE_RECORDS_MAX: i64 = 1000;
 /// Most bytes of them, unless there is only one.
 pub const TAKE_BYTES_MAX: i64 = 1 << 20;
 
+/// What a call may still get after these leases.
+pub fn credit_left(take: &GroupTake, leases: &[GroupLease]) -> Credit {
+    let asked = take.credit.unwrap_or_default();
+    let records: usize = leases.iter().map(|it| it.offsets.len()).sum();
+    let bytes: i64 = leases.iter().map(|it| it.size_bytes).sum();
+    Credit {
+        records: asked.records.min(TAKE_RECORDS_MAX) - records as i64,
+        bytes: asked.bytes.min(TAKE_BYTES_MAX) - bytes,
+    }
+}
+
 impl ConsumerGroup {
     /// Leases records to a member, or to a caller that is none. `callers` wait for records, this one included: it gets no
     /// more than its part.
@@ -27,11 +38,7 @@ impl ConsumerGroup {
     ) -> Result<GroupLeases, Refusal> {
         let holder = self.holder(member)?;
         self.check_mode(self.is_queue())?;
-        let asked = take.credit.unwrap_or_default();
-        let mut credit = Credit {
-            records: asked.records.min(TAKE_RECORDS_MAX),
-            bytes: asked.bytes.min(TAKE_BYTES_MAX),
-        };
+        let mut credit = credit_left(take, &[]);
         let after = if member.is_some() {
             take.last_lease_id
         } else {
@@ -55,6 +62,31 @@ impl ConsumerGroup {
             charges,
             ..GroupLeases::default()
         })
+    }
+
+    /// Leases records before a member's next call, which then gets them like leases that did not arrive. It leases nothing while
+    /// another topic than `ahead_topic` has records, since the member may lack the grant or the quota for these.
+    pub fn lease_ahead(
+        &mut self,
+        member: &MemberStream,
+        take: &GroupTake,
+    ) -> Result<Vec<GroupLease>, Refusal> {
+        let (holder, before) = (self.holder(Some(member))?, self.lease_id);
+        self.check_mode(self.is_queue())?;
+        if self
+            .leasable()
+            .any(|it| self.partitions[&it].topic != take.ahead_topic)
+        {
+            return Ok(Vec::new());
+        }
+        let credit = credit_left(take, &[]);
+        self.lease(Some(member), take, credit)?;
+        Ok(self.leases(holder, before, credit))
+    }
+
+    /// The id of the last lease that was made.
+    pub fn last_lease_id(&self) -> u64 {
+        self.lease_id
     }
 
     /// Whether the stream speaks for a member that has no lease.

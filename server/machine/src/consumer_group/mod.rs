@@ -78,7 +78,7 @@ use kelda_proto::{
     v1::{GroupCounts, GroupGap, GroupMode, StallReason},
 };
 use kelda_types::{PartitionNumber, TopicId};
-pub use leases::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX};
+pub use leases::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX, credit_left};
 use members::Member;
 pub use offsets::METADATA_BYTES_MAX;
 pub use outline::Outline;

@@ -253,7 +253,7 @@ impl ConsumerGroup {
     }
 
     /// The partitions with records to lease.
-    fn leasable(&self) -> impl Iterator<Item = PartitionId> {
+    pub(super) fn leasable(&self) -> impl Iterator<Item = PartitionId> {
         self.queue
             .ready_after(PartitionId::default())
             .filter(|id| self.can_lease(*id))

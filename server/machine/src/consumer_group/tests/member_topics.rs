@@ -116,6 +116,20 @@ fn each_caller_of_a_queue_gets_the_partitions_of_its_own_topics_in_turn() {
 }
 
 #[test]
+fn nothing_is_leased_ahead_while_another_topic_has_records() {
+    for (names, leases) in [(&["t"][..], 1), (&["t", "u"], 0)] {
+        let mut rig = with_topics([1; 3]);
+        let member = subscribe(&mut rig, stream("a", 1), naming(GroupMode::Queue, names));
+        fill(&mut rig, 9);
+        let take = GroupTake {
+            ahead_topic: "t".to_owned(),
+            ..asking(1, 1)
+        };
+        assert_eq!(rig.group.lease_ahead(&member, &take).unwrap().len(), leases);
+    }
+}
+
+#[test]
 fn a_member_hears_only_of_the_gaps_and_positions_of_its_topics() {
     let mut rig = with_topics([1; 3]);
     let [t, u] =

@@ -202,6 +202,7 @@ fn asking(records: i64, bytes: i64) -> GroupTake {
         terms: None,
         credit: Some(Credit { records, bytes }),
         last_lease_id: u64::MAX,
+        ahead_topic: String::new(),
     }
 }
 

@@ -18,7 +18,7 @@ use super::{
     ASK_AGAIN, Tenure,
     feed::Feed,
     running::{Running, State},
-    takers::Served,
+    takers::{Served, Turn},
     warnings::Warnings,
 };
 use crate::{Error, blocking::run_blocking, random, tenure::Writes};
@@ -49,6 +49,7 @@ struct Driver<'a> {
 /// What follows the commit of a write.
 struct Commit<'a> {
     number: u64,
+    has_leases: bool,
     /// The takes that wait for it.
     served: Vec<Served>,
     report: Box<dyn FnOnce() + Send + 'a>,
@@ -141,19 +142,17 @@ impl<'a> Driver<'a> {
         let mut idle_at = Instant::now() + IDLE;
         let mut timer = pin!(sleep_until(idle_at));
         loop {
-            let (served, write, due, is_wanted) = running.with_state(|state, catalog| {
-                let (served, write) = self.step(state, catalog);
+            let (turn, write, due, is_wanted) = running.with_state(|state, catalog| {
+                let (turn, write) = self.step(state, catalog);
                 let is_wanted = state.group.exists() || state.group.expects_members();
-                (served, write, self.next_due(state), is_wanted)
+                (turn, write, self.next_due(state), is_wanted)
             });
+            self.respond_after(turn.repeated, |it| it.has_leases);
             if let Some((write, commit)) = write {
                 self.writes.begin(self.tenure, write, commit).await?;
                 running.set_saturated(!self.writes.has_room());
             }
-            match self.writes.iter_mut().next_back() {
-                Some(commit) => commit.served.extend(served),
-                None => self.respond(served),
-            }
+            self.respond_after(turn.served, |_| true);
             if !is_wanted {
                 // Refused calls with ever new names must not keep others from running.
                 idle_at = idle_at.min(Instant::now() + LAZY);
@@ -192,7 +191,7 @@ impl<'a> Driver<'a> {
         &mut self,
         state: &mut State,
         catalog: &Catalog,
-    ) -> (Vec<Served>, Option<(TableWrite, Commit<'a>)>) {
+    ) -> (Turn, Option<(TableWrite, Commit<'a>)>) {
         let (now, running) = (Instant::now(), self.running);
         if std::mem::take(&mut state.has_imported_counts) {
             (self.counts, self.warnings) = (state.group.counts(), Warnings::new(&state.group));
@@ -201,16 +200,18 @@ impl<'a> Driver<'a> {
             .group
             .tick(|topic, number| running.context.rack_of(topic, number));
         let has_room = self.writes.has_room();
-        let served = match has_room {
+        let turn = match has_room {
             true => state.takers.serve(&mut state.group),
-            false => Vec::new(),
+            false => Turn::default(),
         };
         self.feed.start(state, catalog);
         let is_due = has_room && state.group.has_changes() && {
             let lazy_write = *self.lazy_write.get_or_insert(now + LAZY);
-            state.awaited > state.writes || !served.is_empty() || now >= lazy_write
+            let is_awaited = turn.has_leased || !turn.served.is_empty();
+            state.awaited > state.writes || is_awaited || now >= lazy_write
         };
-        (served, is_due.then(|| self.write(state)))
+        let write = is_due.then(|| self.write(state, turn.has_leased));
+        (turn, write)
     }
 
     /// When to take the next step, if nothing else happens.
@@ -230,13 +231,22 @@ impl<'a> Driver<'a> {
             .min()
     }
 
+    /// Responds after the newest write under way that `is_needed`, or at once.
+    fn respond_after(&mut self, served: Vec<Served>, is_needed: fn(&Commit<'a>) -> bool) {
+        if let Some(commit) = self.writes.iter_mut().rfind(|it| is_needed(it)) {
+            commit.served.extend(served);
+            return;
+        }
+        self.respond(served);
+    }
+
     fn respond(&self, served: Vec<Served>) {
         for served in served {
             served.send(self.running);
         }
     }
 
-    fn write(&mut self, state: &mut State) -> (TableWrite, Commit<'a>) {
+    fn write(&mut self, state: &mut State, has_leases: bool) -> (TableWrite, Commit<'a>) {
         let (tenure, running) = (self.tenure, self.running);
         assert!(!running.is_broken(), "half a change must not be committed");
         let write = TableWrite {
@@ -261,6 +271,7 @@ impl<'a> Driver<'a> {
         };
         let commit = Commit {
             number,
+            has_leases,
             served: Vec::new(),
             report: Box::new(report),
         };

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use kelda_machine::consumer_group::{ConsumerGroup, Refusal};
+use kelda_machine::consumer_group::{ConsumerGroup, Refusal, credit_left};
 use kelda_proto::internal::v1::{GroupConsumer, GroupLeases, GroupTake, MemberStream};
 use tokio::{
     sync::oneshot,
@@ -18,6 +18,9 @@ use tokio::{
 use super::running::{OnEnd, Running};
 use crate::{Error, consumer_groups::release::Release};
 
+/// How long after its last call a member gets leases without a call.
+const AHEAD_MAX: Duration = Duration::from_millis(100);
+
 /// See the module.
 #[derive(Default)]
 pub(super) struct Takers {
@@ -26,6 +29,25 @@ pub(super) struct Takers {
     /// Those that are new or due. The machine may refuse a new one, or have leases to send again.
     to_ask: BTreeSet<u64>,
     last_id: u64,
+    /// Until any call comes.
+    expected: Option<Expected>,
+}
+
+/// The next call of a member, which comes only after the commit of its leases. The records of that commit must not wait for it.
+struct Expected {
+    member: MemberStream,
+    /// With the rest of the credit.
+    take: GroupTake,
+    until: Instant,
+}
+
+/// The results of one turn.
+#[derive(Default)]
+pub(super) struct Turn {
+    pub(super) served: Vec<Served>,
+    /// Those that have nothing but leases of earlier turns. They wait only for the commit of these.
+    pub(super) repeated: Vec<Served>,
+    pub(super) has_leased: bool,
 }
 
 /// The result of a call. It MUST NOT be sent before the changes up to it are committed.
@@ -66,8 +88,9 @@ impl Takers {
     }
 
     /// Leases to the calls, the oldest first, and removes those that have their result.
-    pub(super) fn serve(&mut self, group: &mut ConsumerGroup) -> Vec<Served> {
-        let (mut served, mut id, leased) = (Vec::new(), 0, Instant::now());
+    pub(super) fn serve(&mut self, group: &mut ConsumerGroup) -> Turn {
+        let (mut turn, mut id, leased) = (Turn::default(), 0, Instant::now());
+        let before = group.last_lease_id();
         while let Some(next) = self.next_to_ask(group, id) {
             id = next;
             self.to_ask.remove(&id);
@@ -83,13 +106,32 @@ impl Takers {
                 }
                 empty.throttles = group.throttles();
             }
-            served.push(Served {
+            let only_leases = taken.as_ref().ok();
+            let only_leases = only_leases.filter(|it| it.gaps.is_empty() && it.charges.is_empty());
+            let last = only_leases.and_then(|it| it.leases.last()).map(|it| it.id);
+            // Records go to a call that waits, if there is one.
+            self.expected = only_leases
+                .filter(|_| last.is_some() && self.waiting.is_empty())
+                .and_then(|it| Expected::after(&taker, it, leased));
+            let results = match last {
+                Some(id) if id <= before => &mut turn.repeated,
+                _ => &mut turn.served,
+            };
+            results.push(Served {
                 taker,
                 taken,
                 leased,
             });
         }
-        served
+        self.expected.take_if(|it| it.until < leased);
+        if let Some(Expected { member, take, .. }) = &mut self.expected
+            && group.has_offer()
+            && let Ok(leases) = group.lease_ahead(member, take)
+        {
+            take.credit = Some(credit_left(take, &leases));
+        }
+        turn.has_leased = group.last_lease_id() != before;
+        turn
     }
 
     fn next_to_ask(&self, group: &ConsumerGroup, after: u64) -> Option<u64> {
@@ -109,6 +151,7 @@ impl Takers {
     }
 
     fn add(&mut self, taker: Box<Taker>) -> u64 {
+        self.expected = None;
         self.last_id += 1;
         self.waiting.insert(self.last_id, taker);
         self.to_ask.insert(self.last_id);
@@ -125,6 +168,25 @@ impl Takers {
     fn remove(&mut self, id: u64) {
         self.waiting.remove(&id);
         self.to_ask.remove(&id);
+    }
+}
+
+impl Expected {
+    fn after(taker: &Taker, taken: &GroupLeases, now: Instant) -> Option<Self> {
+        let credit = credit_left(&taker.take, &taken.leases);
+        let topic = &taker.take.ahead_topic;
+        let comes = taken.leases.iter().all(|it| it.topic == *topic)
+            && credit.records > 0
+            && credit.bytes > 0;
+        Some(Self {
+            member: taker.member.as_ref().filter(|_| comes)?.clone(),
+            take: GroupTake {
+                credit: Some(credit),
+                ahead_topic: topic.clone(),
+                ..GroupTake::default()
+            },
+            until: now + AHEAD_MAX,
+        })
     }
 }
 

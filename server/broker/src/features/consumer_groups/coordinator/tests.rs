@@ -75,7 +75,26 @@ fn one_record() -> GroupTake {
             bytes: 1,
         }),
         last_lease_id: u64::MAX,
+        ahead_topic: String::new(),
     }
+}
+
+async fn join(running: &Running) -> MemberStream {
+    let stream = MemberStream {
+        member_id: "a".to_owned(),
+        session: 1,
+        stream: 1,
+    };
+    let stored = StoredMember {
+        stream: Some(stream.clone()),
+        session_timeout_ms: 3_600_000,
+        ..StoredMember::default()
+    };
+    running
+        .call(|group, _| group.join(stored, false))
+        .await
+        .unwrap();
+    stream
 }
 
 fn ack(lease_id: u64) -> GroupSubmit {
@@ -146,22 +165,53 @@ async fn with_a_commit_blocked_the_next_lease_is_proposed_and_none_is_delivered(
 }
 
 #[tokio::test]
+async fn a_member_that_asks_again_gets_leases_ahead_within_its_credit_and_after_their_commit() {
+    let (raft_groups, commits) = raft_groups_with_gate();
+    let (running, _alive) = queue_in(&raft_groups).await;
+    let stream = join(&running).await;
+    let after = |last_lease_id| GroupTake {
+        terms: None,
+        credit: Some(v1::Credit {
+            records: 2,
+            bytes: 100,
+        }),
+        last_lease_id,
+        ahead_topic: TOPIC.to_owned(),
+    };
+    let (first, second) = (after(0), after(1));
+    let leases = async |count| {
+        while running.change(|state, _| state.group.last_lease_id()) < count {
+            yield_now().await;
+        }
+    };
+    let blocked = commits.lock().await;
+    // Busy tasks keep it from running on by itself.
+    tokio::time::pause();
+    let mut taking = running.take(Some(&stream), None, &first, WAIT).boxed();
+    assert!(poll!(&mut taking).is_pending());
+    leases(1).await;
+    add_record(&running, 1);
+    add_record(&running, 2);
+    for _ in 0..100 {
+        yield_now().await;
+    }
+    assert_eq!(running.change(|state, _| state.group.last_lease_id()), 2);
+    tokio::time::resume();
+    let mut taking_again = running.take(Some(&stream), None, &second, WAIT).boxed();
+    for _ in 0..100 {
+        assert!(poll!(&mut taking_again).is_pending());
+        yield_now().await;
+    }
+    drop(blocked);
+    assert_eq!(taking.await.unwrap().leases[0].offsets, [0]);
+    let leases = taking_again.await.unwrap().leases;
+    assert!(leases.iter().map(|it| &it.offsets).eq([&[1]]));
+}
+
+#[tokio::test]
 async fn the_last_ack_of_a_waiting_member_shares_the_next_write_or_gets_its_own() {
     let ((running, _alive), take) = (queue().await, one_record());
-    let stream = MemberStream {
-        member_id: "a".to_owned(),
-        session: 1,
-        stream: 1,
-    };
-    let stored = StoredMember {
-        stream: Some(stream.clone()),
-        session_timeout_ms: 3_600_000,
-        ..StoredMember::default()
-    };
-    running
-        .call(|group, _| group.join(stored, false))
-        .await
-        .unwrap();
+    let stream = join(&running).await;
     let member = Some(&stream);
     let header = Header {
         member,

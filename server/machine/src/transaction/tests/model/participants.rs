@@ -188,6 +188,7 @@ impl Inputs {
                 bytes: 1 << 20,
             }),
             last_lease_id: u64::MAX,
+            ahead_topic: String::new(),
         };
         let lease = self.machine.take(None, &take, 1).unwrap().leases.pop();
         self.write();
