@@ -1,54 +1,76 @@
 //! Forwards batches to the nodes that lead their partitions.
 //!
 //! A partition's batches wait in one queue, and one request of them is under way at a time: so they arrive in order, and
-//! while a leader is looked for none overtakes another. A queue exists only while it holds something. When leadership
-//! comes to this node, the whole queue goes to the group here; what the group refuses comes back as a queue. So a
-//! partition's batches are either here or there, never in both.
+//! while a leader is looked for none overtakes another. Only under a light load do batches of sessions go without waiting,
+//! since the leader refuses a sequence that comes too early.
+//!
+//! A queue exists only while it holds something. When leadership comes to this node, the whole queue goes to the group here;
+//! what the group refuses comes back as a queue. So a partition's batches are either here or there, never in both.
+
+mod request;
+mod verdict;
 
 use std::{
-    collections::{HashMap, HashSet, VecDeque},
+    collections::{HashMap, VecDeque},
     sync::{Arc, RwLock, RwLockReadGuard, RwLockWriteGuard},
 };
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, StreamExt as _, stream::FuturesOrdered};
 use kelda_consensus::{Groups, ProposeError, peers::CallError};
-use kelda_machine::{catalog::Topic, partition::Rejection};
-use kelda_proto::{
-    internal::v1::{ForwardRequest, ForwardResponse, forward_response::outcome::Outcome},
-    payload,
-    v1::{self, ErrorReason},
-};
-use kelda_telemetry::{Metrics, Span, SpanKind};
-use kelda_types::{NodeId, Offset, PartitionNumber, lock::Shared as _};
+use kelda_machine::catalog::Topic;
+use kelda_proto::internal::v1::ForwardResponse;
+use kelda_telemetry::Metrics;
+use kelda_types::{NodeId, PartitionNumber, lock::Shared as _};
 use tokio::{
     runtime::Handle,
-    time::{Instant, sleep, timeout_at},
+    sync::Notify,
+    time::{Instant, sleep},
 };
 
+use self::verdict::{give_up_unknown_ones, is_locked, settle};
 use crate::{
     Error,
     directory::lookup::TopicLookup,
     log::{
         Log,
         accumulator::Fallback,
-        pending::{Failure, Key, Pending, Placed},
+        pending::{Failure, Key, Pending},
         wide::Pace,
     },
-    peer::{is_passing, not_leader, peer_client},
     route::{Place, Router},
-    timing::{POLL_INTERVAL, ROUTE_TIMEOUT},
+    timing::POLL_INTERVAL,
 };
 
 /// A request is closed when it has this many bytes.
 const REQUEST_BYTES: usize = 4 << 20;
 /// Most batches of a request.
 const REQUEST_BATCHES_MAX: usize = 4096;
+/// Requests of one partition that may be under way at a time.
+const REQUESTS_MAX: usize = 16;
+/// With so many batches or bytes in one request, a common next one saves more than the wait for it costs.
+const LOADED_BATCHES: usize = 8;
+const LOADED_BYTES: usize = 32 << 10;
 
 /// The queues of all partitions.
 #[derive(Default)]
 struct Forwarding(RwLock<Queues>);
 
-type Queues = HashMap<Key, VecDeque<Pending>>;
+type Queues = HashMap<Key, Queue>;
+
+#[derive(Default)]
+struct Queue {
+    batches: VecDeque<Pending>,
+    grown: Arc<Notify>,
+}
+
+impl FromIterator<Pending> for Queue {
+    fn from_iter<I: IntoIterator<Item = Pending>>(batches: I) -> Self {
+        Self {
+            batches: batches.into_iter().collect(),
+            grown: Arc::default(),
+        }
+    }
+}
 
 impl Forwarding {
     /// Held while a batch goes to a group here: meanwhile no queue comes into being.
@@ -114,13 +136,14 @@ impl Forwarder {
         let key = Key::new(topic, number);
         let mut queues = self.forwarding.write();
         if let Some(queue) = queues.get_mut(&key) {
-            queue.push_back(pending);
+            queue.batches.push_back(pending);
+            queue.grown.notify_one();
         } else if let Some((log, term, _)) = led() {
             let wake = log.accumulator.push([pending], term);
             drop(queues);
             log.accumulator.wake(wake, pace, self);
         } else {
-            queues.insert(key.clone(), VecDeque::from([pending]));
+            queues.insert(key.clone(), Queue::from_iter([pending]));
             drop(queues);
             let forwarder = Arc::clone(self);
             pace.spawn(&self.runtime, || forwarder.forward_queue(key));
@@ -163,7 +186,7 @@ impl Forwarder {
     fn take_back(self: &Arc<Self>, key: &Key, log: &Log, mut batches: VecDeque<Pending>) {
         let term = log.raft_group.group().term();
         let mut queues = self.forwarding.write();
-        batches.extend(queues.remove(key).unwrap_or_default());
+        batches.extend(queues.remove(key).unwrap_or_default().batches);
         let wake = log.accumulator.push(batches, term);
         drop(queues);
         log.accumulator.wake(wake, Pace::AtOnce, self);
@@ -179,62 +202,40 @@ impl Forwarder {
         }
     }
 
-    /// Sends what it can to `node`; what is to be tried again stays in `batches`.
+    /// Sends `batches` to `node`, and those that may follow them meanwhile. What is to be tried again stays in `batches`.
     async fn send(&self, key: &Key, node: NodeId, batches: &mut VecDeque<Pending>) {
-        let span = |it: &Pending| {
-            it.trace
-                .span_of(SpanKind::Client, "forward")
-                .with_number("kelda.peer.id", node.0)
-        };
-        let (spans, began): (Vec<Span>, _) = (batches.iter().map(span).collect(), Instant::now());
-        let traceparent = |(at, span): (u64, &Span)| Some((at, span.trace().traceparent()?));
-        let tracestate = |(at, span): (u64, &Span)| Some((at, self.raft_groups.tracestate(span)?));
-        let owner = |(at, it): (u64, &Pending)| Some((at, it.session.as_ref()?.owner));
-        let owners = (0..).zip(batches.iter()).filter_map(owner);
-        let stamp = |(at, it): (u64, &Pending)| Some((at, it.idempotency?));
-        let revisions = (0..).zip(batches.iter().map(|it| it.schema_revision));
-        let condition = |(at, it): (u64, &Pending)| Some((at, it.key_condition?));
-        let records = |(at, it): (u64, &Pending)| Some((at, it.session.as_ref()?.records?));
-        let transaction = |(at, it): (u64, &Pending)| Some((at, it.transaction?));
-        let request = ForwardRequest {
-            transactions: (0..).zip(batches.iter()).filter_map(transaction).collect(),
-            record_sequences: (0..).zip(batches.iter()).filter_map(records).collect(),
-            key_conditions: (0..).zip(batches.iter()).filter_map(condition).collect(),
-            schema_revisions: revisions.filter(|(_, it)| *it != 0).collect(),
-            idempotency: (0..).zip(batches.iter()).filter_map(stamp).collect(),
-            session_owners: owners.filter(|(_, owner)| *owner != 0).collect(),
-            traceparents: (0..).zip(&spans).filter_map(traceparent).collect(),
-            tracestates: (0..).zip(&spans).filter_map(tracestate).collect(),
-            appends: batches.iter().map(|it| append(key, it)).collect(),
-        };
-        let deadline = request_deadline(batches);
-        let response = match peer_client(&self.raft_groups, node) {
-            // Either may be dropped: what becomes of the request is not known then, as after any lost answer.
-            Ok(mut client) => tokio::select! {
-                response = timeout_at(deadline, client.forward(request)) => match response {
-                    Ok(response) => response.map_err(|status| CallError::from(&status)),
-                    Err(_) => Err(CallError::Lost("no answer in time".to_owned())),
+        let (mut may_follow, mut is_behind) = (are_light(batches), false);
+        let mut requests = FuturesOrdered::new();
+        requests.push_back(self.request(key, node, std::mem::take(batches)));
+        while !requests.is_empty() {
+            let has_room = may_follow && batches.is_empty() && requests.len() < REQUESTS_MAX;
+            // Both are safe to cancel.
+            tokio::select! {
+                biased;
+                Some((mut sent, response)) = requests.next() => {
+                    self.note_response((key, node), &mut sent, response, is_behind);
+                    batches.extend(sent);
+                    is_behind = true;
+                }
+                light = self.forwarding.take_light(key), if has_room => match light {
+                    Some(light) => requests.push_back(self.request(key, node, light)),
+                    None => may_follow = false,
                 },
-                // One that is frozen or cut off closes no connection.
-                () = self.router.succeeded(&key.topic, key.number, node) => {
-                    Err(CallError::Lost("another node leads now".to_owned()))
-                }
-                () = self.raft_groups.lose(node) => {
-                    Err(CallError::Lost("the node is silent".to_owned()))
-                }
-            },
-            Err(error) => Err(error),
-        };
-        self.metrics.log().forwarded(began.elapsed());
-        for span in spans {
-            if response.is_err() {
-                span.fail(&"the leader did not answer");
             }
         }
+    }
+
+    fn note_response(
+        &self,
+        (key, node): (&Key, NodeId),
+        batches: &mut VecDeque<Pending>,
+        response: Result<ForwardResponse, CallError>,
+        is_behind: bool,
+    ) {
         match response {
             Ok(response) => {
-                self.forwarding.note_lock(key, batches, response.get_ref());
-                if let Some(leader) = settle(batches, response.into_inner()) {
+                self.forwarding.note_lock(key, batches, &response);
+                if let Some(leader) = settle(batches, response, is_behind) {
                     self.router.not_led_by(&key.topic, key.number, node, leader);
                 }
             }
@@ -261,7 +262,7 @@ impl Fallback for Forwarder {
             // The partition was moved away and came back, as another one. Later batches may be gone by now, behind which
             // only a session keeps its order.
             let (kept, failed): (Vec<_>, Vec<_>) = batches.partition(|it| it.session.is_some());
-            queue.extend(kept);
+            queue.batches.extend(kept);
             drop(queues);
             let failure = Failure::Propose(ProposeError::NotLeader { leader: None });
             failed.into_iter().for_each(|it| it.fail(failure.clone()));
@@ -289,7 +290,7 @@ impl Forwarding {
             return;
         }
         let (mut queues, now) = (self.write(), Instant::now());
-        if let Some(queue) = queues.get_mut(key) {
+        if let Some(Queue { batches: queue, .. }) = queues.get_mut(key) {
             for pending in sent.iter_mut().chain(queue.iter_mut()) {
                 pending.renew_if_acked(now);
             }
@@ -300,7 +301,7 @@ impl Forwarding {
     /// Takes a request's worth from a queue; removes it if it is empty.
     fn take(&self, key: &Key) -> Option<VecDeque<Pending>> {
         let mut queues = self.write();
-        let queue = queues.get_mut(key)?;
+        let queue = &mut queues.get_mut(key)?.batches;
         if queue.is_empty() {
             queues.remove(key);
             return None;
@@ -314,22 +315,32 @@ impl Forwarding {
         let count = fits.count();
         Some(queue.drain(..count).collect())
     }
-}
 
-fn is_locked(outcome: Option<&Outcome>) -> bool {
-    let Some(Outcome::Error(status)) = outcome else {
-        return false;
-    };
-    Error::from_peer(status).reason() == ErrorReason::TransactionConflict
-}
-
-/// A request with an acked batch outlasts the leader's wait for a lock, since only a known refusal allows another attempt.
-fn request_deadline(batches: &VecDeque<Pending>) -> Instant {
-    let now = Instant::now();
-    if batches.iter().any(|it| it.is_acked) {
-        return now + ROUTE_TIMEOUT;
+    /// Waits until a queue has batches, and takes them if they [`are_light`].
+    async fn take_light(&self, key: &Key) -> Option<VecDeque<Pending>> {
+        loop {
+            let grown = {
+                let mut queues = self.write();
+                let Queue { batches, grown } = queues.get_mut(key)?;
+                if !batches.is_empty() {
+                    return are_light(batches).then(|| std::mem::take(batches));
+                }
+                Arc::clone(grown)
+            };
+            grown.notified().await;
+        }
     }
-    batches.iter().map(|it| it.deadline).max().unwrap_or(now)
+}
+
+/// Whether batches are few, and keep their order by their sequences alone. A session of Kafka may begin with any sequence.
+fn are_light(batches: &VecDeque<Pending>) -> bool {
+    let is_sequenced = |it: &Pending| {
+        let is_plain = it.key_condition.is_none() && it.expected_offset.is_none() && !it.is_acked;
+        is_plain && it.session.as_ref().is_some_and(|it| it.records.is_none())
+    };
+    batches.len() < LOADED_BATCHES
+        && batches.iter().all(is_sequenced)
+        && batches.iter().map(Pending::bytes).sum::<usize>() < LOADED_BYTES
 }
 
 fn fail_all(batches: &mut VecDeque<Pending>, error: Error) {
@@ -343,126 +354,6 @@ fn give_up_late_ones(batches: &mut VecDeque<Pending>) {
     let failure = Failure::Propose(ProposeError::Indefinite);
     late.into_iter().for_each(|it| it.fail(failure.clone()));
     batches.extend(kept);
-}
-
-/// Nobody knows what became of batches whose answer was lost. A session or an idempotency key makes a repeat harmless;
-/// otherwise it is the client's to decide.
-fn give_up_unknown_ones(batches: &mut VecDeque<Pending>) {
-    let (kept, gone): (Vec<_>, Vec<_>) = batches.drain(..).partition(Pending::may_repeat);
-    let failure = Failure::Propose(ProposeError::Indefinite);
-    gone.into_iter().for_each(|it| it.fail(failure.clone()));
-    batches.extend(kept);
-}
-
-/// What becomes of a batch that was sent.
-enum Verdict {
-    /// It is answered.
-    Done(Result<Placed, Failure>),
-    /// It was not taken, for this reason, and may be tried again.
-    Again(Box<Error>),
-}
-
-/// Answers what has an outcome. Batches that the node did not take because it does not lead stay, in order; then the
-/// leader that it names, if any, is returned.
-fn settle(batches: &mut VecDeque<Pending>, response: ForwardResponse) -> Option<Option<NodeId>> {
-    let mut leader = None;
-    let mut again = HashSet::new();
-    let mut outcomes = response.outcomes.into_iter();
-    let mut judged = Vec::with_capacity(batches.len());
-    for pending in batches.drain(..) {
-        let session = pending.session.as_ref().map(|it| it.id.clone());
-        let outcome = outcomes.next().and_then(|it| it.outcome);
-        let was_locked = is_locked(outcome.as_ref());
-        let verdict = judge(outcome, &pending, &again);
-        if let Verdict::Again(error) = &verdict {
-            leader = not_leader(error).or(leader);
-            again.extend(session);
-        }
-        judged.push((pending, verdict, was_locked));
-    }
-    // Sequences keep the order of a session. Without one, a batch that was refused must not end up behind a later one:
-    // unless all of those were refused too, it is the client's to decide whether it is still wanted.
-    let mut overtaken = false;
-    for (pending, verdict, was_locked) in judged.into_iter().rev() {
-        let in_order = pending.session.is_some();
-        match verdict {
-            Verdict::Again(_) if in_order || !overtaken => batches.push_front(pending),
-            Verdict::Again(error) => pending.fail(Failure::Broker(error)),
-            Verdict::Done(result) => {
-                overtaken |= !in_order && !was_locked;
-                pending.respond(result);
-            }
-        }
-    }
-    leader
-}
-
-/// `again` are the sessions of the batches in front of this one that are tried again.
-fn judge(outcome: Option<Outcome>, pending: &Pending, again: &HashSet<String>) -> Verdict {
-    let session = pending.session.as_ref().map(|it| &it.id);
-    let unknown = Verdict::Done(Err(Failure::Propose(ProposeError::Indefinite)));
-    match outcome {
-        Some(Outcome::Produced(produced)) => match produced.partitions.first() {
-            Some(ack) => Verdict::Done(Ok(placed(ack))),
-            None => unknown,
-        },
-        Some(Outcome::OtherPartitionCount(partition_count)) => {
-            let rejection = Rejection::OtherPartitionCount { partition_count };
-            Verdict::Done(Err(Failure::Rejected(rejection)))
-        }
-        Some(Outcome::ClaimsDiverted(_)) => {
-            Verdict::Done(Err(Failure::Rejected(Rejection::ClaimsDiverted)))
-        }
-        Some(Outcome::StaleSchema(_)) => {
-            Verdict::Done(Err(Failure::Rejected(Rejection::StaleSchema)))
-        }
-        Some(Outcome::Error(status)) => {
-            let error = Box::new(Error::from_peer(&status));
-            // What is missing may be in front of it.
-            let gap = error.reason() == ErrorReason::SequenceOutOfOrder;
-            let goes_along = gap && session.is_some_and(|id| again.contains(id));
-            let repeats = pending.may_repeat() && is_passing(&error);
-            let waits = pending.is_acked && error.reason() == ErrorReason::TransactionConflict;
-            if not_leader(&error).is_some() || goes_along || repeats || waits {
-                Verdict::Again(error)
-            } else {
-                Verdict::Done(Err(Failure::Broker(error)))
-            }
-        }
-        None => unknown,
-    }
-}
-
-fn placed(ack: &v1::PartitionAck) -> Placed {
-    Placed {
-        base_offset: Offset(u64::try_from(ack.base_offset.unwrap_or_default()).unwrap_or_default()),
-        append_time_ms: ack.append_time_ms.unwrap_or_default(),
-        duplicate: ack.duplicate,
-    }
-}
-
-fn append(key: &Key, pending: &Pending) -> v1::ProduceRequest {
-    v1::ProduceRequest {
-        topic: key.topic.clone(),
-        topic_id: Some(key.topic_id.0),
-        partition: Some(key.number.0),
-        payload: payload::batch(v1::RecordBatch {
-            compression: pending.batch.compression.into(),
-            record_count: i32::try_from(pending.batch.summary.record_count).unwrap_or(i32::MAX),
-            crc32c: pending.batch.crc32c,
-            records: pending.batch.records.clone(),
-        }),
-        acks: v1::Acks::Quorum.into(),
-        session: pending.session.as_ref().map(|stamp| v1::ProducerSession {
-            id: stamp.id.clone(),
-            epoch: stamp.epoch,
-            sequence: stamp.sequence,
-        }),
-        expected_offset: pending.expected_offset,
-        // Its stamp goes beside it.
-        idempotency_key: String::new(),
-        json_values: false,
-    }
 }
 
 #[cfg(test)]

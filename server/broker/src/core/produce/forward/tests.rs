@@ -1,15 +1,20 @@
 //! What becomes of a request's batches when the node that was asked takes some of them and not others.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use kelda_admission::reply::Reply;
+use kelda_machine::partition::Rejection;
 use kelda_proto::{
     batch::Summary,
-    internal::v1::{SessionStamp, forward_response},
+    internal::v1::{SessionStamp, forward_response, forward_response::outcome::Outcome},
+    v1::{self, ErrorReason},
 };
 use tokio::sync::{Semaphore, oneshot};
 
-use super::*;
+use super::{
+    verdict::{Verdict, judge},
+    *,
+};
 use crate::log::pending::{Checked, Origin, ResponseReceiver};
 
 fn pending(session: Option<SessionStamp>) -> (Pending, ResponseReceiver) {
@@ -42,6 +47,14 @@ fn pending(session: Option<SessionStamp>) -> (Pending, ResponseReceiver) {
         is_acked: false,
     };
     (pending, response)
+}
+
+fn key() -> Key {
+    Key {
+        topic: "t".to_owned(),
+        topic_id: kelda_types::TopicId(1),
+        number: PartitionNumber(0),
+    }
 }
 
 fn stamp(id: &str, sequence: i64) -> Option<SessionStamp> {
@@ -87,7 +100,7 @@ fn settled(
     let response = ForwardResponse {
         outcomes: outcomes.collect(),
     };
-    settle(&mut batches, response);
+    settle(&mut batches, response, false);
     let index = |pending: &Pending| (0..).find(|index| after(*index) == pending.deadline);
     let again = batches.iter().filter_map(index).collect();
     (again, responses)
@@ -204,26 +217,53 @@ fn only_acked_batches_outlast_a_lock_at_the_leader() {
         deadline: Instant::now(),
         ..pending(None).0
     };
-    let key = Key {
-        topic: "t".to_owned(),
-        topic_id: kelda_types::TopicId(1),
-        number: PartitionNumber(0),
-    };
+    let key = key();
     let (forwarding, mut sent) = (
         Forwarding::default(),
         VecDeque::from([true, false].map(late)),
     );
     forwarding
         .write()
-        .insert(key.clone(), [true, false].map(late).into());
+        .insert(key.clone(), Queue::from_iter([true, false].map(late)));
     let outcome = Some(refused(ErrorReason::TransactionConflict));
     let response = ForwardResponse {
         outcomes: vec![forward_response::Outcome { outcome }; 2],
     };
     forwarding.note_lock(&key, &mut sent, &response);
-    settle(&mut sent, response);
+    settle(&mut sent, response, false);
     give_up_late_ones(&mut sent);
     for left in [sent, forwarding.take(&key).expect("one is left")] {
         assert!(left.iter().map(|it| it.is_acked).eq([true]));
     }
+}
+
+#[test]
+fn a_gap_is_final_only_in_a_request_that_cannot_have_overtaken_another() {
+    for is_behind in [false, true] {
+        let mut batches = VecDeque::from([pending(stamp("a", 1)).0]);
+        let outcome = Some(refused(ErrorReason::SequenceOutOfOrder));
+        let outcomes = vec![forward_response::Outcome { outcome }];
+        settle(&mut batches, ForwardResponse { outcomes }, is_behind);
+        assert_eq!(batches.len(), usize::from(is_behind));
+    }
+}
+
+#[test]
+fn only_a_few_batches_with_sequences_follow_a_request_under_way() {
+    let following = |sessions: Vec<Option<SessionStamp>>| {
+        let (forwarding, key) = (Forwarding::default(), key());
+        let batches = sessions.into_iter().map(|it| pending(it).0);
+        forwarding.write().insert(key.clone(), batches.collect());
+        let taken = forwarding.take_light(&key).now_or_never();
+        taken.map(|it| it.map_or(0, |it| it.len()))
+    };
+    let of_kafka = stamp("a", 0).map(|it| SessionStamp {
+        records: Some(Default::default()),
+        ..it
+    });
+    assert_eq!(following(vec![]), None);
+    assert_eq!(following(vec![stamp("a", 0), stamp("b", 0)]), Some(2));
+    assert_eq!(following(vec![stamp("a", 0), None]), Some(0));
+    assert_eq!(following(vec![of_kafka]), Some(0));
+    assert_eq!(following(vec![stamp("a", 0); LOADED_BATCHES]), Some(0));
 }
