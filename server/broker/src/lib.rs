@@ -165,7 +165,7 @@ pub struct Config {
     pub members_interval: Duration,
     /// Memory for the hashes of keys in a pass of compaction.
     pub compaction_bytes: usize,
-    /// Bytes that passes read and write in a second, unless they fall behind.
+    /// Bytes that passes read and write in a second, unless they fall behind. 0: the background budget alone limits them.
     pub compaction_rate: u64,
     /// Memory for the key indexes of all replicas.
     pub key_index_bytes: u64,
@@ -196,7 +196,7 @@ impl Default for Config {
             load_report_interval: Duration::from_secs(60),
             members_interval: Duration::from_secs(30),
             compaction_bytes: 64 << 20,
-            compaction_rate: 32 << 20,
+            compaction_rate: 0,
             key_index_bytes: 1 << 30,
             scrub_bytes_per_second: 1 << 20,
             scrub_interval: Duration::from_secs(24 * 3600),

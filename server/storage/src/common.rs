@@ -7,12 +7,14 @@ use kelda_types::lock::Locked as _;
 use tokio::sync::watch;
 
 use super::backend::{self, Backend, Read};
+use super::background::Budget;
 use super::keys::{NOTES_KEY, Table};
 use super::types::Hooks;
 use super::{Error, rows};
 
 pub(super) struct Common {
     pub(super) hooks: Hooks,
+    pub(super) background: Budget,
     /// See [`Storage::damages`](super::Storage::damages).
     pub(super) damages: watch::Sender<u64>,
     /// For each writer, its transactions that are durable.
@@ -30,6 +32,7 @@ impl Common {
         let (number, stored_notes) = notes.max().unwrap_or_default();
         Arc::new(Self {
             hooks,
+            background: Budget::default(),
             damages: watch::Sender::default(),
             commit_sequences: backends
                 .iter()

@@ -5,6 +5,7 @@
 //! [`Storage`], then `writer/` and `backend/`. The byte layout is drawn in `docs/internals/formats.md`.
 
 mod backend;
+pub mod background;
 pub mod codec;
 mod common;
 mod directory;

@@ -174,6 +174,9 @@ impl RaftGroupStore {
     /// rows are readable when this returns.
     pub async fn apply(&self, applied: Applied) -> Result<(), Error> {
         self.check()?;
+        if !applied.rows.is_empty() {
+            self.handle.shared.common.background.note_append();
+        }
         let bytes = applied.bytes();
         let applied = Change::Apply(applied);
         let submitted = self.submit(applied, bytes, None, |tail, change, sequence| {

@@ -12,6 +12,7 @@ use kelda_types::RaftGroupId;
 use tokio::sync::watch;
 
 use super::backend::WAL_FILE;
+use super::background::Budget;
 use super::common::Common;
 use super::free_space::FreeSpace;
 use super::handle::Handle;
@@ -127,6 +128,11 @@ impl Storage {
     pub fn group(&self, id: RaftGroupId) -> RaftGroupStore {
         let handle = self.handle(id);
         RaftGroupStore::new(Arc::clone(handle), handle.shared.group(id))
+    }
+
+    /// The budget of the node's background work.
+    pub fn background(&self) -> &Budget {
+        &self.common.background
     }
 
     /// Changes when a group is found damaged, or no longer counts as that: see [`RaftGroupStore::damage`].

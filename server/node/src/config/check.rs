@@ -183,13 +183,13 @@ impl Config {
         for (flag, bytes) in [
             ("--key-index-bytes", self.key_index_bytes),
             ("--compaction-bytes", self.compaction_bytes as u64),
-            (
-                "--compaction-bytes-per-second",
-                self.compaction_bytes_per_second,
-            ),
         ] {
             require(bytes >= 1024, &format!("{flag} must be at least 1 KiB"));
         }
+        require(
+            !(1..1024).contains(&self.compaction_bytes_per_second),
+            "--compaction-bytes-per-second must be at least 1 KiB, or 0",
+        );
         require(
             self.receive_bytes >= TRANSFER_BYTES_MIN,
             "--receive-bytes must be at least 34 MiB, the size of two requests",

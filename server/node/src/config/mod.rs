@@ -350,8 +350,8 @@ pub struct Config {
     /// Interval of the membership check, which gives each partition its intended replicas; a change also starts it at once
     #[arg(long, value_name = "DURATION", value_parser = duration::duration, default_value = "30s", help_heading = BACKGROUND)]
     pub members_interval: Duration,
-    /// Rate at which compaction reads and writes, unless it falls behind the producers
-    #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "32MiB", help_heading = BACKGROUND)]
+    /// Rate at which compaction reads and writes, unless it falls behind the producers; 0: 16MiB while producers write, and no limit otherwise
+    #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "0", help_heading = BACKGROUND)]
     pub compaction_bytes_per_second: u64,
     /// Read rate of the scrub, which verifies all stored data in the background; 0: no scrub
     ///

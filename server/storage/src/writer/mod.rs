@@ -55,9 +55,9 @@ impl Writer {
         Writer {
             committer: engine.committer(),
             engine: FairMutex::new((engine, None)),
+            pace: Pace::new(&shared.common.background).into(),
             shared,
             recency: Mutex::default(),
-            pace: Mutex::default(),
             idle: Mutex::default(),
             notes: Mutex::default(),
             frees_pages: AtomicBool::new(false),

@@ -8,8 +8,10 @@ use std::time::Duration;
 // Stands still where a simulation stops it.
 use tokio::time::Instant;
 
-/// Between two steps, unless much is written.
-const PAUSE: Duration = Duration::from_millis(20);
+use crate::background::{Budget, Rate, Share};
+
+/// The rate of the smallest steps. It also holds on an idle node, since a step may find that it can do nothing yet.
+const RATE: Rate = Rate::Always(50 << 20);
 /// Bytes of a step at least: a few milliseconds of the writer.
 const STEP_BYTES_MIN: u64 = 1 << 20;
 /// Credit with which a step does not wait for the end of the pause.
@@ -19,25 +21,29 @@ const STEP_BYTES_MAX: u64 = 24 << 20;
 /// at most.
 const COPIES_PER_BYTE: u64 = 3;
 
-#[derive(Default)]
 pub(super) struct Pace {
-    stepped: Option<Instant>,
+    share: Share,
     /// Bytes that the next step may copy for what was written since the last.
     credit: u64,
 }
 
 impl Pace {
+    pub(super) fn new(budget: &Budget) -> Self {
+        let share = budget.share(RATE);
+        Self { share, credit: 0 }
+    }
+
     pub(super) fn wrote(&mut self, bytes: u64) {
         let credit = bytes.saturating_mul(COPIES_PER_BYTE);
         self.credit = self.credit.saturating_add(credit);
     }
 
     /// Time until the next step.
-    pub(super) fn wait(&self) -> Duration {
-        match self.stepped {
-            Some(at) if self.credit < CREDIT_DUE => PAUSE.saturating_sub(at.elapsed()),
-            _ => Duration::ZERO,
+    pub(super) fn wait(&mut self) -> Duration {
+        if self.credit >= CREDIT_DUE {
+            self.share.hurry(Instant::now());
         }
+        self.share.wait(Instant::now())
     }
 
     pub(super) fn step_bytes(&self) -> u64 {
@@ -45,9 +51,7 @@ impl Pace {
     }
 
     pub(super) fn stepped(&mut self) {
-        *self = Self {
-            stepped: Some(Instant::now()),
-            credit: 0,
-        };
+        self.share.spend(STEP_BYTES_MIN, 0.0, Instant::now());
+        self.credit = 0;
     }
 }

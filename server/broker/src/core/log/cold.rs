@@ -40,9 +40,6 @@ pub(crate) trait ColdStore: Any + Send + Sync {
         log: &'a Log,
         object: &'a TierObject,
     ) -> Answer<'a, Arc<[TierObject]>>;
-
-    /// Makes uploads and cold reads leave room for a producer of any topic, and for its readers.
-    fn note_produce(&self);
 }
 
 /// Why a value is needed.

@@ -357,15 +357,12 @@ impl Producer {
         }
         let permit = self.capacity.acquire_permit(bytes, origin).await?;
         // Only now: the disk may fill up while this waits. What is forwarded goes to another one.
-        let mut here = targets.iter().filter_map(|(target, _)| target.here());
+        let here = targets.iter().filter_map(|(target, _)| target.here());
         let is_table = topic.config.compact || topic.config.key_index;
         let are_tombstones =
             || is_table && targets.iter().all(|it| it.1.batch.has_only_tombstones());
         self.capacity
-            .check_free_space(here.clone(), bytes.into(), are_tombstones)?;
-        if let Some(log) = here.next() {
-            log.cold.note_produce();
-        }
+            .check_free_space(here, bytes.into(), are_tombstones)?;
         Ok(permit)
     }
 

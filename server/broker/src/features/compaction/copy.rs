@@ -82,7 +82,13 @@ impl Turn<'_> {
         let hasher = KeyHasher::default();
         let hash = move |key: &[u8]| hasher.hash(key);
         let pass_bytes = situation.state.base.map_or(0, |it| it.bytes) + situation.backlog.bytes;
-        let mut pace = Pace::new(compactor.bytes_per_second, pass_bytes, Instant::now());
+        let budget = compactor.storage.background();
+        let mut pace = Pace::new(
+            budget,
+            compactor.bytes_per_second,
+            pass_bytes,
+            Instant::now(),
+        );
         let mut work = Work {
             pass: Pass::resume(&log.raft_group.compaction(), limits, hash).ok_or(Stop::Outdated)?,
             sources: VecDeque::new(),
@@ -95,12 +101,13 @@ impl Turn<'_> {
         loop {
             pace.progress_percent = work.pass.progress_percent();
             log.compaction().advance(pace.progress_percent.min(99));
-            work.step_bytes = pace.commit_bytes();
+            work.step_bytes = pace.commit_bytes(Instant::now());
             let log_start = log.bounds().log_start;
             let next = work.pass.next_offset(log_start);
             if let Some(next) = next.filter(|_| work.packed_bytes < work.step_bytes) {
                 if work.sources.is_empty() {
-                    work.sources = self.read(next, pace.read_bytes()).await?.into();
+                    let bytes_max = pace.read_bytes(Instant::now());
+                    work.sources = self.read(next, bytes_max).await?.into();
                     let bytes = work.sources.iter().map(|it| it.bytes() as u64).sum();
                     raft_group.metrics().tables().pass_read(bytes);
                     self.wait(&mut pace, bytes).await?;

@@ -73,7 +73,7 @@ impl Compactor {
             clock: AgeClock::new(resources.raft_groups.peers().clocks().clone()),
             workers: Decompression::for_scans(),
             key_bytes: resources.config.compaction_bytes,
-            bytes_per_second: resources.config.compaction_rate.max(1),
+            bytes_per_second: resources.config.compaction_rate,
             requested: Notify::new(),
             unanswered: Mutex::default(),
         }

@@ -1,11 +1,14 @@
-//! How fast a pass goes, and in which steps: gently, unless its rate is high or it falls behind the producers.
+//! How fast a pass goes, and in which steps: gently, unless the node is idle, its rate is high, or it falls behind the producers.
 
 use std::{collections::BTreeMap, time::Duration};
 
+use kelda_storage::background::{Budget, Rate, Share};
 use kelda_types::{PartitionNumber, TopicId};
 use tokio::time::Instant;
 
-/// Appends share the commits of a pass. From 128 KiB on, a commit takes two syncs and waits for checkpoints (ADRs 0035, 0048).
+/// Without a setting.
+const RATE: Rate = Rate::WhileBusy(16 << 20);
+/// The appends of its partition wait behind a commit of a pass. From 128 KiB on, that takes two syncs (ADRs 0035, 0048).
 const GENTLE_COMMIT_BYTES: usize = 96 << 10;
 /// Bytes of a read, and of any other commit.
 const STEP_BYTES_MAX: u64 = 512 << 10;
@@ -13,8 +16,6 @@ const STEP_BYTES_MAX: u64 = 512 << 10;
 const STEPS_PER_SECOND_MIN: u64 = 16;
 /// Gentle commits would not reach a higher rate.
 const GENTLE_BYTES_PER_SECOND_MAX: u64 = 32 << 20;
-/// A pass that is slower than its rate catches up by at most this time.
-const BURST_MAX: Duration = Duration::from_millis(20);
 /// A longer commit may just have distant replicas.
 const REST_MAX: Duration = Duration::from_millis(20);
 /// So many new bytes are never a reason to hurry.
@@ -26,11 +27,10 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 type Ends = BTreeMap<(TopicId, PartitionNumber), u64>;
 
 pub(super) struct Pace {
-    bytes_per_second: u64,
+    share: Share,
     /// Of the records that the pass compacts.
     pass_bytes: u64,
     pub(super) progress_percent: i32,
-    due: Instant,
     rests_until: Instant,
     checked: Instant,
     ends: Ends,
@@ -38,12 +38,15 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    pub(super) fn new(bytes_per_second: u64, pass_bytes: u64, now: Instant) -> Self {
+    /// `setting` is in bytes a second, or 0 if there is none.
+    pub(super) fn new(budget: &Budget, setting: u64, pass_bytes: u64, now: Instant) -> Self {
         Self {
-            bytes_per_second,
+            share: budget.share(match setting {
+                0 => RATE,
+                _ => Rate::Always(setting),
+            }),
             pass_bytes,
             progress_percent: 0,
-            due: now,
             rests_until: now,
             checked: now,
             ends: Ends::new(),
@@ -51,30 +54,26 @@ impl Pace {
         }
     }
 
-    pub(super) fn read_bytes(&self) -> usize {
-        let bytes = match self.is_behind() {
-            true => STEP_BYTES_MAX,
-            false => self.bytes_per_second / STEPS_PER_SECOND_MIN,
-        };
-        bytes.clamp(1, STEP_BYTES_MAX) as usize
+    pub(super) fn read_bytes(&self, now: Instant) -> usize {
+        let bytes = self.rate(now).map(|it| it / STEPS_PER_SECOND_MIN);
+        bytes.unwrap_or(STEP_BYTES_MAX).clamp(1, STEP_BYTES_MAX) as usize
     }
 
-    pub(super) fn commit_bytes(&self) -> usize {
-        match self.is_gentle() {
-            true => self.read_bytes().min(GENTLE_COMMIT_BYTES),
-            false => self.read_bytes(),
+    pub(super) fn commit_bytes(&self, now: Instant) -> usize {
+        match self.is_gentle(now) {
+            true => self.read_bytes(now).min(GENTLE_COMMIT_BYTES),
+            false => self.read_bytes(now),
         }
     }
 
     /// Counts bytes that are read or written.
     pub(super) fn spend(&mut self, bytes: u64, now: Instant) {
-        self.due += (now - self.due).saturating_sub(BURST_MAX);
-        self.due += Duration::from_secs_f64(bytes as f64 / self.bytes_per_second as f64);
+        self.share.spend(bytes, 0.0, now);
     }
 
     /// Leaves the disk to the appends for as long as a commit has taken. Catching up would hit it when it is slowest.
     pub(super) fn rest(&mut self, started: Instant, now: Instant) {
-        if self.is_gentle() {
+        if self.is_gentle(now) {
             self.rests_until = now + (now - started).min(REST_MAX);
         }
     }
@@ -89,9 +88,10 @@ impl Pace {
             (self.ends, self.checked) = (ends, now);
         }
         if self.is_behind() {
-            (self.due, self.rests_until) = (now, now);
+            self.share.hurry(now);
+            self.rests_until = now;
         }
-        self.due.max(self.rests_until) - now
+        self.share.wait(now).max(self.rests_until - now)
     }
 
     /// If each pass ends before half of its size is produced, the backlog stays about as large as the bases.
@@ -100,8 +100,14 @@ impl Pace {
         self.produced_bytes > SLACK_BYTES + done_bytes / 2
     }
 
-    fn is_gentle(&self) -> bool {
-        self.bytes_per_second <= GENTLE_BYTES_PER_SECOND_MAX && !self.is_behind()
+    fn rate(&self, now: Instant) -> Option<u64> {
+        let rate = self.share.limit(now).filter(|_| !self.is_behind());
+        rate.map(|it| it as u64)
+    }
+
+    fn is_gentle(&self, now: Instant) -> bool {
+        self.rate(now)
+            .is_some_and(|it| it <= GENTLE_BYTES_PER_SECOND_MAX)
     }
 }
 
@@ -110,21 +116,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn at_the_default_rate_commits_are_small_and_followed_by_a_rest() {
+    fn by_default_commits_beside_producers_are_small_and_followed_by_a_rest() {
         let (started, took) = (Instant::now(), Duration::from_millis(7));
         let default = crate::Config::default().compaction_rate;
-        for (rate, is_small, rest) in [(default, true, took), (1 << 30, false, Duration::ZERO)] {
-            let mut pace = Pace::new(rate, 1 << 30, started);
-            assert_eq!(pace.commit_bytes() < 128 << 10, is_small);
+        for (rate, is_busy, is_gentle) in [
+            (default, true, true),
+            (default, false, false),
+            (1 << 30, true, false),
+        ] {
+            let budget = Budget::default();
+            if is_busy {
+                budget.note_append();
+            }
+            let mut pace = Pace::new(&budget, rate, 1 << 30, started);
+            assert_eq!(pace.commit_bytes(started) < 128 << 10, is_gentle);
             pace.rest(started, started + took);
-            assert_eq!(pace.pause(started + took, Ends::new), rest);
+            assert_eq!(
+                pace.pause(started + took, Ends::new),
+                took * is_gentle.into()
+            );
         }
     }
 
     #[test]
     fn a_pass_hurries_only_while_it_is_behind() {
         let mut now = Instant::now();
-        let mut pace = Pace::new(1024, 100 << 20, now);
+        let mut pace = Pace::new(&Budget::default(), 1024, 100 << 20, now);
         for (end_mib, percent, hurries) in [(500, 0, false), (520, 20, true), (520, 40, false)] {
             now += CHECK_INTERVAL;
             pace.progress_percent = percent;

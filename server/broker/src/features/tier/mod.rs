@@ -191,6 +191,7 @@ impl Tier {
             };
             tier.probed.send_modify(|probed| probed.status = status);
             tier.origin = resources.storage.origin().first().copied().unwrap_or(0);
+            tier.traffic = Traffic::new(resources.storage.background().clone(), Instant::now());
             tier.config = Some(config);
         }
         tier
@@ -203,7 +204,7 @@ impl Tier {
             catalog,
             node,
             cold: cold::Cold::default(),
-            traffic: Traffic::new(Instant::now()),
+            traffic: Traffic::new(Default::default(), Instant::now()),
             origin: 0,
             probed: watch::Sender::default(),
             requests: watch::Sender::default(),

@@ -9,11 +9,14 @@ mod walk;
 use std::{sync::Arc, time::Duration};
 
 use kelda_consensus::{CatalogGroup, Groups};
-use kelda_storage::{ScrubProgress, Storage};
+use kelda_storage::{ScrubProgress, Storage, background::Rate};
 use kelda_telemetry::{ScrubMetrics, Thread, clock};
 use kelda_types::{CATALOG_GROUP, RaftGroupId};
-use tokio::{sync::watch, time::sleep};
-use walk::{Pace, Replica, StorageEnded};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+use walk::{PERIOD, Pace, Replica, StorageEnded};
 
 use crate::{Resources, blocking::run_blocking, directory::Directory, tier::upload::compare};
 
@@ -111,16 +114,19 @@ impl Scrubber {
         } = progress;
         let first = cursor.as_ref().map_or(CATALOG_GROUP, |it| it.group);
         self.storage.close_sealed();
+        let mut saved = Instant::now();
         for id in self.running().into_iter().filter(|id| *id >= first) {
             let Some(replica) = self.replica(id) else {
                 continue;
             };
             let mut walk = replica.walk(cursor.take().filter(|it| it.group == id));
             while walk.step(&self.metrics, &mut pace).await? {
-                if pace.is_used_up() {
+                // A disk may be slower than the rate.
+                if pace.is_used_up() || saved.elapsed() >= PERIOD {
                     let cursor = Some(walk.cursor());
                     self.save(ScrubProgress { ended_ms, cursor }).await;
                     pace.rest().await;
+                    saved = Instant::now();
                 }
             }
             if let Replica::Partition(partition) = &replica
@@ -141,7 +147,11 @@ impl Scrubber {
     }
 
     fn pace(&self) -> Pace {
-        Pace::new(self.bytes_per_second, self.raft_groups.beat())
+        let rate = Rate::Always(self.bytes_per_second);
+        Pace {
+            share: self.storage.background().share(rate),
+            beat: self.raft_groups.beat(),
+        }
     }
 
     /// The Raft groups that run here, ascending.

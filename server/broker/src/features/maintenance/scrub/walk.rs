@@ -3,15 +3,17 @@
 use std::{ops::Range, sync::Arc, time::Duration};
 
 use kelda_consensus::{Beat, Group};
-use kelda_storage::{self as storage, Scrub, ScrubCursor, Scrubbed};
+use kelda_storage::{self as storage, Scrub, ScrubCursor, Scrubbed, background::Share};
 use kelda_telemetry::ScrubMetrics;
 use kelda_types::Offset;
-use tokio::time::sleep_until;
+use tokio::time::{Instant, sleep_until};
 
 use crate::partition::Partition;
 
 /// What a step counts for at least: thousands of empty partitions cost seeks and CPU, too.
 const STEP_BYTES_MIN: u64 = 32 << 10;
+/// The time between two bursts.
+pub(super) const PERIOD: Duration = Duration::from_secs(1);
 
 /// A replica that runs on this node.
 pub(super) enum Replica {
@@ -28,9 +30,8 @@ pub(super) struct Walk<'a> {
 
 /// Reads come in one burst a second, on the beat: then an idle processor wakes up for them least.
 pub(super) struct Pace {
-    bytes_per_second: u64,
-    beat: Beat,
-    used_bytes: u64,
+    pub(super) share: Share,
+    pub(super) beat: Beat,
 }
 
 /// The storage is closed or has failed.
@@ -110,29 +111,21 @@ impl Walk<'_> {
             }
         };
         metrics.verified(bytes);
-        pace.used_bytes += bytes.max(STEP_BYTES_MIN);
+        pace.share
+            .spend(bytes.max(STEP_BYTES_MIN), 0.0, Instant::now());
         Ok(true)
     }
 }
 
 impl Pace {
-    pub(super) fn new(bytes_per_second: u64, beat: Beat) -> Self {
-        Self {
-            bytes_per_second,
-            beat,
-            used_bytes: 0,
-        }
-    }
-
-    pub(super) fn is_used_up(&self) -> bool {
-        self.used_bytes >= self.bytes_per_second
+    pub(super) fn is_used_up(&mut self) -> bool {
+        self.share.wait(Instant::now()) >= PERIOD
     }
 
     /// Waits until the next step is allowed.
     pub(super) async fn rest(&mut self) {
         while self.is_used_up() {
-            self.used_bytes -= self.bytes_per_second;
-            sleep_until(self.beat.next(Duration::from_secs(1))).await;
+            sleep_until(self.beat.next(PERIOD)).await;
         }
     }
 }

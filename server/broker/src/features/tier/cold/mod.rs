@@ -105,12 +105,6 @@ impl ColdStore for Tier {
     ) -> Answer<'a, Arc<[TierObject]>> {
         log.segments_of(object).boxed()
     }
-
-    fn note_produce(&self) {
-        if self.config.is_some() {
-            self.traffic.note_produce(Instant::now());
-        }
-    }
 }
 
 /// Tells an operator of a damaged object that a read has met lately, or that a comparison has missed, unless its records are

@@ -158,7 +158,10 @@ mod tests {
     #[test]
     fn the_budget_limits_the_bytes_and_the_number_of_puts() {
         for (bytes, expected) in [(1, 64), (16 << 20, 8), (1 << 30, 2)] {
-            let budget = Budget::new(bytes, RateLimit::new(&Traffic::new(Instant::now()), 0));
+            let budget = Budget::new(
+                bytes,
+                RateLimit::new(&Traffic::new(Default::default(), Instant::now()), 0),
+            );
             let taken = Vec::from_iter(std::iter::from_fn(|| budget.take(bytes).now_or_never()));
             assert_eq!(taken.len(), expected, "{bytes}");
         }

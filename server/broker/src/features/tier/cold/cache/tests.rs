@@ -6,6 +6,7 @@ use std::{
 };
 
 use futures::{FutureExt as _, future::join_all};
+use kelda_storage::background::Budget;
 use tokio::task::yield_now;
 
 use super::*;
@@ -15,7 +16,7 @@ impl Value for u64 {}
 
 /// It has room for four values.
 fn cache() -> Arc<Cache<u64>> {
-    let rate = RateLimit::new(&Traffic::new(Instant::now()), 0);
+    let rate = RateLimit::new(&Traffic::new(Default::default(), Instant::now()), 0);
     Cache::new(Handle::current(), 4, KEEP, rate)
 }
 
@@ -142,8 +143,10 @@ async fn slow_loads_lower_the_limit_of_loads_and_quick_ones_raise_it() {
 
 #[tokio::test]
 async fn an_urgent_caller_ends_the_wait_of_a_load_for_the_rate_limit() {
-    let (traffic, loads) = (Traffic::new(Instant::now()), &AtomicUsize::new(0));
-    traffic.note_produce(Instant::now() + Duration::from_secs(3600));
+    let (budget, loads) = (Budget::default(), &AtomicUsize::new(0));
+    budget.note_append();
+    assert!(budget.is_busy(Instant::now() + Duration::from_secs(3600)));
+    let traffic = Traffic::new(budget, Instant::now());
     let cache = Cache::new(Handle::current(), 4, KEEP, RateLimit::new(&traffic, 1));
     let costing = |end, cost_bytes| Want {
         cost_bytes,
