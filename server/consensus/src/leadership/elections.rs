@@ -244,9 +244,9 @@ fn need(seat: &Seat, signs: &Signs) -> Option<(Step, Duration)> {
     let me = metrics.id;
     if metrics.state == ServerState::Leader {
         let is_voter = is_voter(metrics.membership_config.membership(), me);
-        let mut voters = metrics.membership_config.membership().voter_ids();
+        let voters = || metrics.membership_config.membership().voter_ids();
         let is_near = |node| node != me && signs.lives(node) && !signs.is_far(node);
-        let had_better = !seat.is_quiet() && signs.is_far(me) && voters.any(is_near);
+        let had_better = !seat.is_quiet() && signs.is_far(me) && voters().any(is_near);
         let patience = if has_resigned { GRACE } else { Duration::ZERO };
         return (has_resigned || !is_voter || had_better).then_some((Step::HandOver, patience));
     }
@@ -281,7 +281,10 @@ fn need(seat: &Seat, signs: &Signs) -> Option<(Step, Duration)> {
 
 /// Whether a node votes, in either set while one replaces the other.
 pub(crate) fn is_voter(membership: &Membership, node: NodeId) -> bool {
-    membership.voter_ids().any(|it| it == node)
+    membership
+        .get_joint_config()
+        .iter()
+        .any(|it| it.contains(&node))
 }
 
 /// Whether this node has an entry that takes its vote away, and does not know that to be committed.

@@ -187,8 +187,12 @@ impl Group {
     fn is_undisputed_for(&self, lease: Duration) -> bool {
         let server = self.raft.server_metrics();
         let server = server.borrow_watched();
-        let voters = server.membership_config.membership().voter_ids();
-        if voters.eq([server.id]) {
+        let sets = server.membership_config.membership().get_joint_config();
+        if sets
+            .iter()
+            .all(|it| it.len() == 1 && it.contains(&server.id))
+            && !sets.is_empty()
+        {
             return true;
         }
         let data = self.raft.data_metrics();
