@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kelda_proto::internal::v1::{
     PartitionState, RecentAppend, SessionStamp, SessionState, session_state::Refusal,
 };
 use kelda_proto::limits::{PARTITION_SESSIONS_MAX, SESSION_RECENT_MAX};
 use kelda_types::COUNTER_MAX;
+use prost::Message as _;
 
 use super::partition::{Rejection, record_sequences};
 use super::{Invalid, ensure};
@@ -20,6 +22,8 @@ pub(super) const IDLE_MAX_MS: i64 = 24 * 60 * 60 * 1000;
 const SESSION_OVERHEAD: u64 = 160;
 const APPEND_BYTES: u64 = 24;
 const COPIES: u64 = 2;
+/// The number of the field `SessionState.recent`.
+const RECENT_FIELD: u32 = 4;
 
 /// Memory that a session takes, about. The same on every replica, since it decides what is forgotten.
 fn cost(id: &str, session: &SessionState) -> u64 {
@@ -32,9 +36,37 @@ fn cost(id: &str, session: &SessionState) -> u64 {
 pub(super) struct Sessions {
     /// Memory of all of them, about.
     bytes: u64,
-    by_id: BTreeMap<Arc<str>, SessionState>,
+    by_id: BTreeMap<Arc<str>, Session>,
     /// Active time and id of each session: the one idle longest comes first.
     by_idle: BTreeSet<(i64, Arc<str>)>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq)]
+struct Session {
+    state: SessionState,
+    /// `state.recent` as its row has it. Each append changes the row, and would otherwise encode all of them again.
+    encoded_recent: Vec<u8>,
+}
+
+impl Session {
+    fn new(mut state: SessionState) -> Self {
+        let recent = std::mem::take(&mut state.recent);
+        let mut session = Self {
+            state,
+            encoded_recent: Vec::new(),
+        };
+        recent.into_iter().for_each(|it| session.push(it));
+        session
+    }
+
+    fn push(&mut self, append: RecentAppend) {
+        let (recent, encoded) = (&mut self.state.recent, &mut self.encoded_recent);
+        if recent.len() >= SESSION_RECENT_MAX {
+            encoded.drain(..prost::encoding::message::encoded_len(RECENT_FIELD, &recent.remove(0)));
+        }
+        prost::encoding::message::encode(RECENT_FIELD, &append, encoded);
+        recent.push(append);
+    }
 }
 
 impl Sessions {
@@ -48,8 +80,8 @@ impl Sessions {
             check(state, &session)?;
             ensure(!id.is_empty(), "session without an id")?;
             let id: Arc<str> = id.into();
-            let before = sessions.insert(id, session);
-            ensure(before.is_none(), "two sessions with the same id")?;
+            ensure(sessions.get(&id).is_none(), "two sessions with the same id")?;
+            sessions.insert(id, Session::new(session));
             ensure(
                 sessions.by_id.len() <= PARTITION_SESSIONS_MAX,
                 "too many sessions",
@@ -60,12 +92,25 @@ impl Sessions {
 
     /// Returns a session.
     pub(super) fn get(&self, id: &str) -> Option<&SessionState> {
-        self.by_id.get(id)
+        self.by_id.get(id).map(|it| &it.state)
+    }
+
+    /// Returns a session as an encoded [`SessionState`].
+    pub(super) fn row(&self, id: &str) -> Option<Bytes> {
+        let session = self.by_id.get(id)?;
+        let rest = SessionState {
+            recent: Vec::new(),
+            ..session.state
+        };
+        let mut row = Vec::with_capacity(rest.encoded_len() + session.encoded_recent.len());
+        rest.encode_raw(&mut row);
+        row.extend_from_slice(&session.encoded_recent);
+        Some(row.into())
     }
 
     /// Returns all sessions by id.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &SessionState)> {
-        self.by_id.iter()
+        self.by_id.iter().map(|(id, it)| (id, &it.state))
     }
 
     /// Whether a session belongs to another principal than `owner`.
@@ -113,10 +158,16 @@ impl Sessions {
         append: RecentAppend,
         active_ms: i64,
     ) -> Option<Arc<str>> {
-        let (id, before) = self
+        let (
+            id,
+            Session {
+                state: before,
+                encoded_recent,
+            },
+        ) = self
             .remove(&stamp.id)
-            .unwrap_or_else(|| (stamp.id.as_str().into(), SessionState::default()));
-        let mut session = SessionState {
+            .unwrap_or_else(|| (stamp.id.as_str().into(), Session::default()));
+        let mut state = SessionState {
             epoch: stamp.epoch,
             last_sequence: stamp.sequence,
             active_ms,
@@ -132,19 +183,21 @@ impl Sessions {
         let mut begins = stamp.sequence == 0;
         if stamp.records.is_some() {
             begins = before.first_sequence.is_none() || before.epoch != stamp.epoch;
-            (session.first_sequence, session.last_sequence) = match begins {
+            (state.first_sequence, state.last_sequence) = match begins {
                 true => (Some(stamp.sequence), stamp.sequence - 1),
                 false => (before.first_sequence, before.last_sequence),
             };
-            session.last_sequence += i64::from(append.record_count);
+            state.last_sequence += i64::from(append.record_count);
         }
+        let mut session = Session {
+            state,
+            encoded_recent,
+        };
         if begins {
-            session.recent.clear();
+            session.state.recent.clear();
+            session.encoded_recent.clear();
         }
-        if session.recent.len() >= SESSION_RECENT_MAX {
-            session.recent.remove(0);
-        }
-        session.recent.push(append);
+        session.push(append);
         self.insert_with_room(id, session)
     }
 
@@ -174,24 +227,25 @@ impl Sessions {
         };
         let (id, mut session) = self
             .remove(&stamp.id)
-            .unwrap_or_else(|| (stamp.id.as_str().into(), unused()));
+            .unwrap_or_else(|| (stamp.id.as_str().into(), Session::new(unused())));
         let (epoch, sequence) = (stamp.epoch, stamp.sequence);
         if session
+            .state
             .refusal
             .is_none_or(|it| (it.epoch, it.sequence) <= (epoch, sequence))
         {
-            session.refusal = Some(Refusal {
+            session.state.refusal = Some(Refusal {
                 epoch,
                 sequence,
                 condition,
                 found_revision,
             });
         }
-        session.active_ms = active_ms;
+        session.state.active_ms = active_ms;
         self.insert_with_room(id, session)
     }
 
-    fn insert_with_room(&mut self, id: Arc<str>, session: SessionState) -> Option<Arc<str>> {
+    fn insert_with_room(&mut self, id: Arc<str>, session: Session) -> Option<Arc<str>> {
         // Evicts before it inserts, so that the new session is never the one that is evicted.
         let forgotten = (self.by_id.len() >= PARTITION_SESSIONS_MAX)
             .then(|| self.forget_most_idle())
@@ -203,7 +257,7 @@ impl Sessions {
     /// Notes that the offset of a session's newest append is only a forecast.
     pub(super) fn note_forecast(&mut self, id: &str) {
         if let Some(session) = self.by_id.get_mut(id) {
-            session.has_forecasts = true;
+            session.state.has_forecasts = true;
         }
     }
 
@@ -249,19 +303,19 @@ impl Sessions {
         self.remove(&id).map(|(id, _)| id)
     }
 
-    /// Returns the state that the session had.
-    fn insert(&mut self, id: Arc<str>, session: SessionState) -> Option<SessionState> {
-        let before = self.remove(&id);
-        self.bytes += cost(&id, &session);
-        self.by_idle.insert((session.active_ms, Arc::clone(&id)));
+    /// The id must be new.
+    fn insert(&mut self, id: Arc<str>, session: Session) {
+        self.bytes += cost(&id, &session.state);
+        self.by_idle
+            .insert((session.state.active_ms, Arc::clone(&id)));
         self.by_id.insert(id, session);
-        before.map(|(_, session)| session)
     }
 
-    fn remove(&mut self, id: &str) -> Option<(Arc<str>, SessionState)> {
+    fn remove(&mut self, id: &str) -> Option<(Arc<str>, Session)> {
         let (id, session) = self.by_id.remove_entry(id)?;
-        self.bytes -= cost(&id, &session);
-        self.by_idle.remove(&(session.active_ms, Arc::clone(&id)));
+        self.bytes -= cost(&id, &session.state);
+        self.by_idle
+            .remove(&(session.state.active_ms, Arc::clone(&id)));
         Some((id, session))
     }
 }

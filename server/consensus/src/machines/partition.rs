@@ -333,10 +333,9 @@ impl Machine for Arc<PartitionMachine> {
         let forgotten = effects.sessions.iter().filter(|(_, state)| state.is_none());
         self.sessions.forgot(forgotten.count() as u64);
         let sessions = effects.sessions.into_iter();
-        applied.state_rows.extend(sessions.map(|(id, state)| {
-            let state = state.map(|state| state.encode_to_vec().into());
-            (Bytes::from(id), state)
-        }));
+        applied
+            .state_rows
+            .extend(sessions.map(|(id, row)| (Bytes::from(id), row)));
         Ok(match effects.steps.is_empty() {
             true => Reply::Partition(effects.outcomes),
             false => Reply::Steps(effects.steps),

@@ -317,7 +317,7 @@ impl Partition {
         }
         effects.sessions = changed
             .into_iter()
-            .map(|id| (id.to_string(), self.sessions.get(&id).cloned()))
+            .map(|id| (id.to_string(), self.sessions.row(&id)))
             .collect();
     }
 

@@ -1,6 +1,7 @@
 //! What becomes of a command and its batches.
 
-use kelda_proto::internal::v1::{CarryRow, RecentAppend, SessionState};
+use bytes::Bytes;
+use kelda_proto::internal::v1::{CarryRow, RecentAppend};
 use kelda_types::{Offset, OffsetRow};
 
 use super::{idempotency, stages::StepOutcome};
@@ -14,8 +15,8 @@ pub struct Effects {
     pub steps: Vec<StepOutcome>,
     /// Where the accepted batches are, in ascending order.
     pub rows: Vec<OffsetRow>,
-    /// Sessions that changed, by id, each at most once; `None` was forgotten.
-    pub sessions: Vec<(String, Option<SessionState>)>,
+    /// The rows of the sessions that changed, by id, each at most once; `None` was forgotten.
+    pub sessions: Vec<(String, Option<Bytes>)>,
     /// Rows of idempotency keys, to be written in this order.
     pub key_rows: Vec<idempotency::Row>,
     /// Rows of transactions, to be written in this order.

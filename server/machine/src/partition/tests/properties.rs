@@ -178,7 +178,7 @@ proptest! {
         for (index, command, bytes) in &run.commands {
             for (id, session) in partition.apply(*index, command, bytes).sessions {
                 match session {
-                    Some(session) => stored.insert(id, session),
+                    Some(session) => stored.insert(id, Message::decode(session).unwrap()),
                     None => stored.remove(&id),
                 };
             }
