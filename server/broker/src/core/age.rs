@@ -55,7 +55,12 @@ impl AgeClock {
 
     /// The time, in milliseconds since the Unix epoch, or one before it.
     pub(crate) fn now_ms(&self) -> i64 {
-        self.at(self.clocks.now_ms(), self.elapsed())
+        self.believed(self.clocks.now_ms())
+    }
+
+    /// The same for a fresh result of [`Clocks::now_ms`].
+    pub(crate) fn believed(&self, clock_ms: i64) -> i64 {
+        self.at(clock_ms, self.elapsed())
     }
 
     fn elapsed(&self) -> Duration {

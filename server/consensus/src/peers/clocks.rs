@@ -71,9 +71,9 @@ impl Clocks {
         skews.collect()
     }
 
-    /// How far [`Clocks::now_ms`] may be ahead of that of any other node.
-    pub fn lead_ms(&self) -> i64 {
-        let (now_ms, told) = (self.now_ms(), self.0.locked());
+    /// How far a result of [`Clocks::now_ms`] may be ahead of that of any other node.
+    pub fn lead_ms(&self, now_ms: i64) -> i64 {
+        let told = self.0.locked();
         let recent = told
             .nodes
             .values()
@@ -87,6 +87,9 @@ impl Clocks {
 
     fn correct(&self, own_ms: i64) -> i64 {
         let mut told = self.0.locked();
+        if told.nodes.is_empty() {
+            return own_ms;
+        }
         let elapsed = told.elapsed_ms();
         // Every append comes here, so the clock is not read once for each node.
         let now = Instant::now();

@@ -78,10 +78,10 @@ impl CoordinatorContext {
         self.raft_groups.peers().clocks().now_ms()
     }
 
-    pub(super) fn clock_doubt(&self) -> ClockDoubt {
+    pub(super) fn clock_doubt(&self, wall_ms: i64) -> ClockDoubt {
         ClockDoubt {
-            believed_ms: self.age.now_ms(),
-            lead_ms: self.raft_groups.peers().clocks().lead_ms(),
+            believed_ms: self.age.believed(wall_ms),
+            lead_ms: self.raft_groups.peers().clocks().lead_ms(wall_ms),
         }
     }
 

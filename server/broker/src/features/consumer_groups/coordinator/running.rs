@@ -130,8 +130,11 @@ impl Running {
         let table_bytes = self.table.table().bytes();
         let mut state = self.state.locked();
         let catalog = self.context.catalog.view();
-        state.group.advance(self.now(), table_bytes);
-        state.group.doubt_clock(self.context.clock_doubt());
+        let now = self.now();
+        state.group.advance(now, table_bytes);
+        state
+            .group
+            .doubt_clock(self.context.clock_doubt(now.wall_ms));
         let node_partitions = self.partitions().load(Relaxed);
         state.group.set_node_partitions(node_partitions);
         let followed = std::mem::replace(&mut state.followed, catalog.version());
