@@ -20,13 +20,16 @@ type Small = fn(&Client<'_>, &str, Duration) -> Result<Load>;
 pub(super) fn measure(plan: &Plan, link: &Link, figures: &mut Figures) -> Result<()> {
     let directories = [plan.workspace.directory()?, plan.workspace.directory()?];
     let own = start_cluster(plan, link, directories[0].path())?;
-    let second = start_cluster(plan, link, directories[1].path())?;
+    // A shared link would be a queue that both clusters have in common.
+    let second_link = Link::start()?;
+    let second = start_cluster(plan, &second_link, directories[1].path())?;
     let (own, second) = (own.client(&plan.workspace), second.client(&plan.workspace));
     let loads: [(&str, Small); 2] = [
         ("a lone record", |to, topic, run| to.honest(topic, run)),
         ("a job", |to, topic, run| to.jobs(topic, run)),
     ];
     link.set_delay(ROUND_TRIP / 2);
+    second_link.set_delay(ROUND_TRIP / 2);
     for _ in 0..plan.repeat {
         for (title, small) in loads {
             let name = format!("{title} during an import, round trip of 2 ms, p50");
