@@ -99,7 +99,6 @@ struct Open {
     requests: Paced,
     /// The authentication layer ends the stream when the permission is lost.
     proof: Proof<may::Produce>,
-    stopping: Pin<Box<WaitForCancellationFutureOwned>>,
     /// With the id of the topic that it writes to, except on the legacy port.
     call: OpenStream,
     /// Not narrowed like that of the welcome: a quota ends no stream.
@@ -110,15 +109,24 @@ struct Open {
     /// The append that is being queued. One at a time, or a later one could overtake it.
     queueing: Option<Queueing>,
     /// Appends that wait for their commit.
-    committing: FuturesUnordered<Committing>,
+    committing: usize,
+    /// Their commits and the rare events. Each is polled only when it has been woken.
+    events: FuturesUnordered<BoxFuture<'static, Event>>,
     /// A refusal for lack of space, which waits for the acks before it: clients drop the stream when they get it.
     refusal: Option<ProduceAck>,
-    /// Changes of the topic, if the client has asked for them.
-    updates: BoxStream<'static, ProduceUpdate>,
 }
 
 type Queueing = BoxFuture<'static, (u64, Result<PendingProduce, Error>)>;
-type Committing = BoxFuture<'static, (u64, Result<Produced, Error>)>;
+type Updates = BoxStream<'static, ProduceUpdate>;
+
+enum Event {
+    /// With the correlation id of the append.
+    Committed(u64, Result<Produced, Error>),
+    /// A change of the topic, and the further ones.
+    Updated(Option<ProduceUpdate>, Updates),
+    Stopping,
+    CrowdedOut(Status),
+}
 
 impl Opening {
     async fn welcome(mut self) -> Result<(ProduceStreamResponse, Open), Status> {
@@ -150,11 +158,11 @@ impl Opening {
         let is_legacy = self.context.is_legacy;
         let call = produce_messages::open_stream(hello, is_legacy)?;
         let terms = self.context.producer.open_stream(&proof, &call).await?;
-        let updates = if with_updates {
-            self.context.producer.updates(&proof, &terms)
-        } else {
-            stream::pending().boxed()
-        };
+        let stopping = self.stopping.map(|()| Event::Stopping).boxed();
+        let mut events = FuturesUnordered::from_iter([stopping, crowding(&self.context.client)]);
+        events.extend(
+            with_updates.then(|| next_update(self.context.producer.updates(&proof, &terms))),
+        );
         let welcome = ProduceWelcome {
             window: convert::most(
                 self.context
@@ -178,7 +186,6 @@ impl Opening {
             proof,
             requests: Paced::new(self.requests, self.context.decoder.clone()),
             context: self.context,
-            stopping: self.stopping,
             call: OpenStream {
                 topic_id: (!is_legacy).then_some(terms.topic_id),
                 ..call
@@ -187,9 +194,9 @@ impl Opening {
             trace: StreamTrace::current(),
             closed: None,
             queueing: None,
-            committing: FuturesUnordered::new(),
+            committing: 0,
+            events,
             refusal: None,
-            updates,
         };
         Ok((welcome, open))
     }
@@ -211,7 +218,7 @@ impl Open {
     /// The next response, or the end.
     async fn next(&mut self) -> Result<Option<ProduceStreamResponse>, Status> {
         loop {
-            let idle = self.committing.is_empty() && self.queueing.is_none();
+            let idle = self.committing == 0 && self.queueing.is_none();
             if idle && let Some(refusal) = self.refusal.take() {
                 return Ok(Some(self.respond(refusal)));
             }
@@ -224,17 +231,17 @@ impl Open {
             // `Paced` keeps the part of a message that has arrived.
             let ack = tokio::select! {
                 biased;
-                Some(update) = self.updates.next() => {
-                    let message = Some(response::Message::Update(update));
-                    return Ok(Some(ProduceStreamResponse { message }));
-                }
-                Some((id, produced)) = self.committing.next() => Some(self.ack(id, produced)),
+                Some(event) = self.events.next() => match self.note(event) {
+                    Some(response) => return Ok(Some(response)),
+                    None => None,
+                },
                 (id, queued) = wait_for(&mut self.queueing) => {
                     self.queueing = None;
                     match queued {
                         Ok(pending) => {
-                            let committing = async move { (id, pending.wait().await) };
-                            self.committing.push(committing.boxed());
+                            let committed = pending.wait().map(move |it| Event::Committed(id, it));
+                            self.events.push(committed.boxed());
+                            self.committing += 1;
                             None
                         }
                         Err(error @ (Error::BacklogFull { .. } | Error::DiskFull { .. })) => {
@@ -255,14 +262,6 @@ impl Open {
                         None
                     }
                 },
-                () = &mut self.stopping, if self.closed.is_none() => {
-                    self.closed = Some(Err(status(&Error::NotReady)));
-                    None
-                }
-                error = self.context.client.crowded_out(), if self.closed.is_none() => {
-                    self.give_way(error);
-                    None
-                }
             };
             if let Some(ack) = ack {
                 return Ok(Some(self.respond(ack)));
@@ -270,12 +269,28 @@ impl Open {
         }
     }
 
-    /// Ends a stream that waits, so that its connection is read again. The appends that it has taken still get their acks.
-    fn give_way(&mut self, error: Status) {
-        if self.queueing.is_some() || self.requests.is_waiting() {
-            self.requests.discard();
-            self.closed = Some(Err(error));
+    /// Returns what the client is to hear of an event.
+    fn note(&mut self, event: Event) -> Option<ProduceStreamResponse> {
+        match event {
+            Event::Committed(id, produced) => {
+                self.committing -= 1;
+                return Some(self.respond(self.ack(id, produced)));
+            }
+            Event::Updated(update, further) => {
+                let message = Some(response::Message::Update(update?));
+                self.events.push(next_update(further));
+                return Some(ProduceStreamResponse { message });
+            }
+            Event::Stopping | Event::CrowdedOut(_) if self.closed.is_some() => {}
+            Event::Stopping => self.closed = Some(Err(status(&Error::NotReady))),
+            // A stream that waits ends, so that its connection is read again. The appends that it has taken still get their acks.
+            Event::CrowdedOut(error) if self.queueing.is_some() || self.requests.is_waiting() => {
+                self.requests.discard();
+                self.closed = Some(Err(error));
+            }
+            Event::CrowdedOut(_) => self.events.push(crowding(&self.context.client)),
         }
+        None
     }
 
     fn ack(&self, correlation_id: u64, produced: Result<Produced, Error>) -> ProduceAck {
@@ -306,7 +321,7 @@ impl Open {
     fn take(&mut self, request: ProduceStreamRequest, estimate: Amount) -> Option<ProduceAck> {
         let invalid = |field, message| Err(status(&Error::invalid(field, message)));
         let end = match request.message {
-            Some(Message::Append(append)) if self.committing.len() < self.window => {
+            Some(Message::Append(append)) if self.committing < self.window => {
                 return self.queue(append, estimate);
             }
             Some(Message::Append(_)) => invalid(
@@ -341,6 +356,17 @@ impl Open {
         self.queueing = Some(queueing.map(move |queued| (id, queued)).boxed());
         None
     }
+}
+
+fn next_update(updates: Updates) -> BoxFuture<'static, Event> {
+    let next = updates.into_future();
+    next.map(|(update, further)| Event::Updated(update, further))
+        .boxed()
+}
+
+fn crowding(client: &Arc<Client>) -> BoxFuture<'static, Event> {
+    let client = Arc::clone(client);
+    async move { Event::CrowdedOut(client.crowded_out().await) }.boxed()
 }
 
 /// Gives work that has to wait a task of its own, which ends when this is dropped. Nothing polls a stream whose client does
