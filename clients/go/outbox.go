@@ -17,7 +17,7 @@ const (
 	// flyingMax keeps the batches of a slow broker large, and still lets many partitions share a sync.
 	flyingMax = 256
 	// busyRecords in flight make further ones wait for a common batch. With fewer, that saves little and costs a sync.
-	busyRecords = 4
+	busyRecords = 16
 	// flyingBytesMax keeps appends that wait for a quota from holding up the other calls of their connection.
 	flyingBytesMax = 8 << 20
 	// refusalsMax is the number of errors after which a batch is not late for a quota, although its repeats may use one up.

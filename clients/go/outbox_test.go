@@ -196,23 +196,27 @@ func TestAKeyChoosesThePartitionEvenIfItIsEmpty(t *testing.T) {
 
 func TestByDefaultAFewRecordsDoNotWaitForEachOther(t *testing.T) {
 	o := newOutbox()
-	o.isEager = true
-	for _, want := range []string{"0/0", "0/1", "0/2", "0/3", ""} {
+	o.isEager, o.window, o.bufferBytes = true, 1000, 1<<20
+	for sequence := range busyRecords {
 		o.put(0, t0)
-		equal(t, o.sent(t0), want)
+		equal(t, o.sent(t0), fmt.Sprint("0/", sequence))
 	}
+	o.put(0, t0)
+	equal(t, o.sent(t0), "")
 	o.accept(o.flying[0])
-	equal(t, o.sent(t0), "0/4")
+	equal(t, o.sent(t0), "0/16")
 }
 
 func TestByDefaultABatchOfABusyProducerWaitsWhileAnotherIsInFlight(t *testing.T) {
 	o := newOutbox()
-	o.isEager = true
-	o.putFull(2, t0)
-	o.putFull(2, t0)
+	o.isEager, o.window, o.bufferBytes = true, 1000, 1<<20
+	for range busyRecords {
+		o.put(2, t0)
+		o.sent(t0)
+	}
 	first := o.put(0, t0)
 	o.press()
-	equal(t, o.sent(t0), "2/0 2/1 0/0")
+	equal(t, o.sent(t0), "0/0")
 	o.put(0, t0)
 	o.put(1, t0)
 	equal(t, o.sent(t0), "")
@@ -240,9 +244,9 @@ func TestRecordsWithoutAKeyStayForAMomentAndWhileTheirBatchIsOpen(t *testing.T) 
 }
 
 func TestRecordsWithoutAKeyWaitForTheAckOfTheirPartitionOnlyIfThereIsNoOther(t *testing.T) {
-	for partitions, want := range map[int32]string{1: "", 2: "0/4"} {
+	for partitions, want := range map[int32]string{1: "", 2: "0/16"} {
 		o := newOutbox()
-		o.isEager, o.partitionCount = true, partitions
+		o.isEager, o.partitionCount, o.window, o.bufferBytes = true, partitions, 1000, 1<<20
 		for sequence := range busyRecords {
 			o.put(anyPartition, t0)
 			equal(t, o.sent(t0), fmt.Sprint("0/", sequence))

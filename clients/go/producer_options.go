@@ -26,7 +26,7 @@ func WithCompression(compression Compression) ProducerOption {
 }
 
 // WithLinger sets how long a batch that is not full waits for more records. By default it goes at once while fewer than
-// four records are in flight. Otherwise it waits for the ack of its own partition, and up to 2 ms for those of others.
+// 16 records are in flight. Otherwise it waits for the ack of its own partition, and up to 2 ms for those of others.
 // Records without a key wait only these 2 ms if the topic has several partitions.
 func WithLinger(linger time.Duration) ProducerOption {
 	return func(c *producerConfig) { c.linger, c.isEager = linger, false }

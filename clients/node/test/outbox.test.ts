@@ -46,22 +46,22 @@ test("a batch lingers, but a full one passes it", () => {
 
 test("by default, a few records do not wait for each other", () => {
   const { add, sent } = setUp({ lingerMs: producerSettings({}).lingerMs, batchBytes: 1000 });
-  const counts = [0, 1, 2, 3, 4].map((now) => {
+  const counts = Array.from({ length: 17 }, (_, now) => {
     add(0, now);
-    return sent(8, now).length;
+    return sent(32, now).length;
   });
-  assert.deepEqual(counts, [1, 1, 1, 1, 0]);
+  assert.deepEqual(counts, [...Array(16).fill(1), 0]);
 });
 
 test("by default, batches go at once while nothing is in flight, and fill under load", () => {
   const { outbox, add, sent } = setUp({
     lingerMs: producerSettings({}).lingerMs,
     batchBytes: 1000,
-    batchRecords: 4,
+    batchRecords: 16,
   });
-  for (const partition of [0, 0, 0, 1]) add(partition);
+  for (const partition of [...Array(15).fill(0), 1]) add(partition);
   assert.deepEqual(sent(), ["1:0/0", "2:1/0"]);
-  for (const now of [1, 1, 2]) {
+  for (const now of [...Array(14).fill(1), 2]) {
     add(0, now);
     assert.deepEqual(sent(8, now), []);
   }

@@ -238,20 +238,20 @@ async def test_a_close_raises_a_loss_beyond_the_errors_that_are_kept(
         await client.close()
 
 
-async def test_a_record_waits_only_while_four_are_in_flight(
+async def test_a_record_waits_only_while_16_are_in_flight(
     broker: Broker, client: kelda.Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("kelda._producer.accumulator._BUSY_LINGER", 3600)
     async with client.producer("t") as producer:
         with broker._lock:
-            for value in VALUES[:4]:
+            for value in VALUES[:16]:
                 await producer.send(value, partition=0)
             await until(lambda: producer._sender.outbox.is_flying)
             for value in VALUES:
                 last = await producer.send(value, partition=0)
                 await asyncio.sleep(0)
         await last
-    assert broker.sessions[0, 0][-1] == 4
+    assert broker.sessions[0, 0][-1] == 16
 
 
 async def test_a_producer_obeys_updates(broker: Broker, client: kelda.Client) -> None:
@@ -281,21 +281,21 @@ async def test_an_idle_producer_reconnects_to_learn_of_partitions(
 
 
 def test_a_few_records_do_not_wait_for_each_other() -> None:
-    accumulator = Accumulator(batch_bytes=100, buffer_bytes=100, linger=None)
+    accumulator = Accumulator(batch_bytes=100, buffer_bytes=10_000, linger=None)
     accumulator.welcome(ProduceWelcome(limits=LIMITS, partition_count=1), first=True)
     sent: list[Batch] = []
-    for now in range(6):
+    for now in range(18):
         accumulator.add(b"", 0, None, now=now)
         accumulator.note_flying(sent, now=now)
         sent += filter(None, [accumulator.take(now=now)])
-    assert [batch.count for batch in sent] == [1, 1, 1, 1]
+    assert [batch.count for batch in sent] == [1] * 16
 
 
 def test_a_batch_in_flight_holds_up_only_its_own_partition_until_a_flush() -> None:
     accumulator = Accumulator(batch_bytes=100, buffer_bytes=100, linger=None)
     accumulator.welcome(ProduceWelcome(limits=LIMITS, partition_count=2), first=True)
     busy = Batch(0, 0)
-    busy.count = 4
+    busy.count = 16
     accumulator.note_flying([busy], now=0)
     for partition in range(2):
         accumulator.add(b"", partition, None, now=0)

@@ -18,7 +18,7 @@ export interface ProducerOptions extends CallOptions {
   /** The compression of batches. It runs on the event loop. Default `"none"`. */
   compression?: Compression | undefined;
   /**
-   * Milliseconds that a batch waits for more records. By default it waits only while four or more
+   * Milliseconds that a batch waits for more records. By default it waits only while 16 or more
    * records are in flight, and only for the acks of the batches that were in flight at its first
    * record; for those of other partitions, at most 5 ms.
    */

@@ -11,7 +11,7 @@ const RENEWED_SENDS_MAX = 3;
 /** A batch waits no longer for the acks of other partitions, which may have no leader. */
 const NEIGHBOUR_WAIT_MS = 5;
 /** With fewer records in flight, a common batch saves little and costs a sync. */
-const BUSY_RECORDS = 4;
+const BUSY_RECORDS = 16;
 /** Records without a key stay so long on a partition: a slow sender moves on with each of them. */
 const STAY_MS = 10;
 /** Eight batches of a megabyte stay well below the 16 MiB that would hold a connection up. */

@@ -155,7 +155,7 @@ class Client:
         Args:
             topic: The topic.
             compression: How to compress batches. A batch that would grow is sent as it is.
-            linger: Seconds that a batch waits for more records. None: it waits only while four or more
+            linger: Seconds that a batch waits for more records. None: it waits only while 16 or more
                 records are in flight; at most 5 ms if those are for other partitions.
             batch_bytes: Size of a full batch before compression, at most the limit of the topic.
             buffer_bytes: `send` waits while the records without a result have this size.

@@ -47,7 +47,7 @@ pub struct ProducerOptions {
 }
 
 impl ProducerOptions {
-    /// As `linger`: a batch is sent at once while fewer than four records are on their way. Otherwise it fills until those of
+    /// As `linger`: a batch is sent at once while fewer than 16 records are on their way. Otherwise it fills until those of
     /// its partition have their acks.
     // The struct can gain no field, so a time that no timer resolves stands for it.
     pub const LINGER_AUTO: Duration = Duration::from_nanos(1);

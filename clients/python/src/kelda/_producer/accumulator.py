@@ -24,7 +24,7 @@ _HEADER_KEY_BYTES_MAX = 255
 # Without a linger, a batch waits so long at most for those of other partitions, which may be slow.
 _BUSY_LINGER = 0.005
 # With fewer records in flight, a common batch saves little and costs a sync.
-_BUSY_RECORDS = 4
+_BUSY_RECORDS = 16
 # Records without a key stay so long on a partition: a slow sender moves on with each of them.
 _STAY = 0.01
 

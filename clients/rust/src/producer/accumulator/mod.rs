@@ -18,7 +18,7 @@ use super::delivery::{Completion, Delivery};
 use sticky::Sticky;
 
 /// With fewer records in flight, a common batch saves little and costs a sync.
-const BUSY_RECORDS: u32 = 4;
+const BUSY_RECORDS: u32 = 16;
 
 /// When a batch is full or due, and how much may be held.
 #[derive(Clone, Copy, Debug)]

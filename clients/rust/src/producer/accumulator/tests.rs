@@ -29,8 +29,8 @@ fn bounds() -> Bounds {
 fn automatic() -> Bounds {
     Bounds {
         linger: ProducerOptions::default().linger,
-        batches_max: 8,
-        window: 8,
+        batches_max: 32,
+        window: 32,
         ..bounds()
     }
 }
@@ -259,12 +259,12 @@ proptest! {
 fn by_default_a_batch_waits_only_under_load_and_for_those_of_its_partition() {
     let now = Instant::now();
     let mut accumulator = Accumulator::new(automatic(), 2, Some(0));
-    let sealed = Vec::from_iter((0..6).filter_map(|_| {
+    let sealed = Vec::from_iter((0..18).filter_map(|_| {
         push(&mut accumulator, &record(None, 1), now);
         accumulator.seal_due(now);
         accumulator.take_sealed()
     }));
-    assert!(sealed.iter().map(|it| it.record_count).eq([1; 4]));
+    assert!(sealed.iter().map(|it| it.record_count).eq([1; 16]));
     assert_eq!(accumulator.next_due(), None);
     accumulator.push(&LogRecord::default(), Some(1), 0, false, now);
     accumulator.seal_due(now);
@@ -346,9 +346,9 @@ fn without_a_session_a_batch_waits_for_the_one_before_it() {
 #[test]
 fn a_batch_that_only_stays_on_its_partition_waits_for_no_ack() {
     let now = Instant::now();
-    for (partition_count, key, sent) in [(2, None, 6), (1, None, 4), (2, Some(0), 4)] {
+    for (partition_count, key, sent) in [(2, None, 18), (1, None, 16), (2, Some(0), 16)] {
         let mut accumulator = Accumulator::new(automatic(), partition_count, None);
-        for _ in 0..6 {
+        for _ in 0..18 {
             push(&mut accumulator, &record(key, 1), now);
             accumulator.seal_due(now);
         }

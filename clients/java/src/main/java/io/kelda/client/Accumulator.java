@@ -30,7 +30,7 @@ final class Accumulator {
   private static final int STICKY_IN_FLIGHT_MAX = 4;
 
   /** With fewer records in flight, a common batch saves little and costs a sync. */
-  private static final int BUSY_RECORDS = 4;
+  private static final int BUSY_RECORDS = 16;
 
   private final int batchBytes;
   private final long bufferBytes;

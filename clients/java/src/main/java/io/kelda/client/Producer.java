@@ -305,7 +305,7 @@ public final class Producer implements AutoCloseable {
     }
 
     /**
-     * Sets how long a batch waits for more records. By default it waits only while four or more
+     * Sets how long a batch waits for more records. By default it waits only while 16 or more
      * records are in flight, and only for an earlier batch of its partition.
      *
      * @param linger it ends after half of the delivery timeout at the latest

@@ -89,7 +89,7 @@ class AccumulatorTest {
   void withoutALingerAFewRecordsDoNotWaitForEachOther() {
     var adaptive = new Accumulator(1000, 1500, Accumulator.ADAPTIVE);
     adaptive.update(Fixtures.WELCOME.getLimits(), 1);
-    for (int sent = 0; sent < 4; sent++) {
+    for (int sent = 0; sent < 16; sent++) {
       adaptive.add(record(null, "x"), OptionalInt.of(0), Fixtures.result(), 0);
       assertEquals(1, adaptive.take(adaptive.due(0)).count());
     }
@@ -101,7 +101,7 @@ class AccumulatorTest {
   void withoutALingerABatchIsDueAtOnceUnlessItsPartitionHasOneInFlight() {
     var adaptive = new Accumulator(1000, 1500, Accumulator.ADAPTIVE);
     adaptive.update(Fixtures.WELCOME.getLimits(), 3);
-    IntStream.range(0, 4)
+    IntStream.range(0, 16)
         .forEach(it -> adaptive.add(record(null, "x"), OptionalInt.of(0), Fixtures.result(), 0));
     Batch first = adaptive.take(adaptive.due(0));
     IntStream.of(0, 0, 1)
