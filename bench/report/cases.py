@@ -36,7 +36,7 @@ PEER_BOUNDS = {
     "would make that one ([ADR 0049](../docs/internals/adr/0049-leases-are-made-just-before-a-write.md)).",
     "4": "a checkpoint begins twice a second and syncs three files, beside the commits ("
     "[ADR 0048](../docs/internals/adr/0048-checkpoints-run-beside-the-commits.md)). Records that stay in the file "
-    "that they were first written to would need none. The p50 has the four wake-ups of row 9, and one for the reader.",
+    "that they were first written to would need none. The p50 has the bound of row 9.",
     "5": "the CPU, of which the Go client takes as much as the node. The node's "
     "largest costs are copies, the map of unsettled records, and their rows (`perf`).",
     "6": "the workers take turns in two groups, so a sync serves fewer than four records, and the gRPC threads take "
@@ -46,8 +46,8 @@ PEER_BOUNDS = {
     "from redb's page, and to the socket. That takes 45 % of its CPU time (`perf`). Kafka uses `sendfile`. Batches in "
     "plain files would spare the zeroing and one copy.",
     "8": "the writer fills the page cache and then syncs, in turn.",
-    "9": "one sync, and four wake-ups: from the connection to the partition to the writer, and back. One thread for "
-    "all three would spare them.",
+    "9": "one sync, and the instructions of the node and the Go client, which [`make counts`](README.md#counts) shows "
+    "for the node. With connection, Raft and commit on one thread, a record is no faster.",
 }
 
 COMPARISONS = (
@@ -208,7 +208,7 @@ STORAGE = (
         "to the node's own disk, and then about 2 GiB to tmpfs, which stands for storage that does not limit it. "
         "The acks are those of unary calls with one record of 1 KiB.",
         "the backup shares the node's two cores, and in the first run its disk. An ack waits for one sync, which "
-        "queues behind a slice of the backup, and for four wake-ups on cores that copy and verify its batches. "
+        "queues behind a slice of the backup, and for cores that copy and verify its batches. "
         "A backup from another machine that read from a follower would lift both.",
         also=".",
         options=("--backup-mib",),
