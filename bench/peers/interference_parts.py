@@ -1,4 +1,4 @@
-"""The parts of the case `interference`, and their goals: small writes beside an import, and with slow syncs."""
+"""The parts of the case `interference`, and their goals: small writes beside other work, and with slow syncs."""
 
 import contextlib
 import functools
@@ -7,6 +7,7 @@ import subprocess
 from collections.abc import Iterator
 from dataclasses import replace
 
+from background_part import background
 from kafka_parts import cluster
 from programs import HERE, TARGET, Failure, last_words, running
 from report import measure
@@ -94,4 +95,5 @@ PARTS: Parts = {
     "kafka": (beside_kafka, "kafka"),
     "clusters": (beside_second_cluster, ""),
     "slow-sync": (slow_sync, "redis"),
+    "background": (background, "seaweedfs"),
 }

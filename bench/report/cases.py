@@ -108,9 +108,9 @@ COMPARISONS = (
     ),
     Case(
         "interference",
-        "Small writes through the Go clients while another client imports into another topic, and while each sync "
-        "takes 1 ms longer. In the column of the second cluster, the import goes to other nodes on the same disk and "
-        "cores. [README.md](README.md#interference) has the method.",
+        "Small writes through the Go clients while another client imports into another topic, while each sync "
+        "takes 1 ms longer, and beside background work. In the column of the second cluster, the import goes to other "
+        "nodes on the same disk and cores. [README.md](README.md#interference) has the method.",
         also=".",
         systems=("Kelda", "second cluster", "Kafka", "Redis"),
     ),

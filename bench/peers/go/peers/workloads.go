@@ -93,7 +93,8 @@ func delivery(s system) figures {
 		waits = append(waits, arrived[number].Sub(sent[number]))
 	}
 	result := meter.stop(len(waits)).withPercentiles(waits)
-	result["ack_p50"] = figures{}.withPercentiles(acks[skipped:])["p50"]
+	acked := figures{}.withPercentiles(acks[skipped:])
+	result["ack_p50"], result["ack_p99"] = acked["p50"], acked["p99"]
 	if *mode != "log" {
 		expect("unsettled", s.unsettled, 0)
 	}
