@@ -121,7 +121,7 @@ LOADS = [
     Load(
         6,
         "queue, 8 workers that hold 1 each, 100 B",
-        {"rate": Goal(1.2, "rabbitmq")},
+        {"rate": Goal(1.3, "rabbitmq")},
         ("redis", "rabbitmq"),
         "-workload settle -held 1 -bytes 100",
         (f"{QUEUE} --prefetch 1 --record-bytes 100",),
@@ -148,7 +148,7 @@ LOADS = [
     Load(
         9,
         "one record in flight",
-        {"p50": Goal(1.1, "nats")},
+        {"p50": Goal(1, "nats")},
         ("nats",),
         "-workload callers",
         ("latency --create --warm-up 1000 --count 5000",),

@@ -131,7 +131,7 @@ impl Run<'_> {
                 match limit {
                     // A commit's flush waits for all the bytes that the disk has been given.
                     [] => self.note(&name, "x without", ratio),
-                    _ => self.judge(&name, "x without", ratio, Goal::AtMost(2.5)),
+                    _ => self.judge(&name, "x without", ratio, Goal::AtMost(2.0)),
                 }
             }
         }
