@@ -48,9 +48,8 @@ async fn run(disk: &Disk) -> Option<usize> {
     let storage = Storage::open_on(disk.clone(), config(None), hooks).ok()?;
     let group = storage.group(GROUP);
     let count = async {
-        for _ in 0..2 {
-            group.save_vote(Bytes::new()).await.ok()?;
-        }
+        group.save_vote(Bytes::new()).await.ok()?;
+        storage.reclaimed().await;
         Some(group.load().await.ok()?.state_rows.len())
     };
     let count = count.await;
