@@ -178,24 +178,23 @@ async fn a_member_that_asks_again_gets_leases_ahead_within_its_credit_and_after_
         last_lease_id,
         ahead_topic: TOPIC.to_owned(),
     };
-    let (first, second) = (after(0), after(1));
-    let leases = async |count| {
-        while running.change(|state, _| state.group.last_lease_id()) < count {
-            yield_now().await;
-        }
-    };
+    let last_lease_id = || running.change(|state, _| state.group.last_lease_id());
+    let base = last_lease_id();
+    let (first, second) = (after(base), after(base + 1));
     let blocked = commits.lock().await;
     // Busy tasks keep it from running on by itself.
     tokio::time::pause();
     let mut taking = running.take(Some(&stream), None, &first, WAIT).boxed();
     assert!(poll!(&mut taking).is_pending());
-    leases(1).await;
+    while last_lease_id() == base {
+        yield_now().await;
+    }
     add_record(&running, 1);
     add_record(&running, 2);
     for _ in 0..100 {
         yield_now().await;
     }
-    assert_eq!(running.change(|state, _| state.group.last_lease_id()), 2);
+    assert_eq!(last_lease_id(), base + 2);
     tokio::time::resume();
     let mut taking_again = running.take(Some(&stream), None, &second, WAIT).boxed();
     for _ in 0..100 {
