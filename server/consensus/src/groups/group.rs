@@ -1,6 +1,6 @@
 //! One running group: takes commands, answers when they are committed and applied.
 //!
-//! What a [`Group`] says of its leader, and how it changes leader and members, is in `leadership/members.rs`.
+//! Whether a [`Group`] leads is in `leadership/lease.rs`, and how it changes leader and members in `leadership/members.rs`.
 
 use std::{sync::Arc, time::Duration};
 

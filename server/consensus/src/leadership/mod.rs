@@ -3,6 +3,7 @@
 pub(super) mod asking;
 pub(super) mod campaign;
 pub(super) mod elections;
+mod lease;
 pub(super) mod loss;
 pub(super) mod members;
 pub(super) mod pace;
