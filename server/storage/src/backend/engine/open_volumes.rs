@@ -76,9 +76,7 @@ impl Open {
     pub(super) fn write(&mut self, rows: &[LogRow], weight: u64) -> Result<(), Error> {
         self.written += weight;
         self.database.write(Commit::OnePhase, |volume| {
-            for (table, key, pieces) in rows {
-                volume.put(*table, key, pieces)?;
-            }
+            volume.put_all(rows)?;
             // redb's repair takes a damaged last commit for a torn one, and drops it in silence. This row shows that.
             volume
                 .set(

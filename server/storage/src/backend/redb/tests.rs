@@ -1,9 +1,13 @@
-//! What the readers of a database see when its writer fails.
+//! What the readers of a database see of its writes, and when its writer fails.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
+use proptest::collection::{btree_map, vec};
+use proptest::prelude::*;
 use redb::StorageBackend;
 
 use super::{Commit, Databases};
@@ -42,8 +46,7 @@ impl StorageBackend for FailingSync {
     }
 }
 
-#[test]
-fn a_read_after_a_failed_sync_reports_that_failure_and_no_damage() {
+fn databases() -> Databases {
     let config = Config {
         data_dir: None,
         free_floor_bytes: 0,
@@ -52,13 +55,18 @@ fn a_read_after_a_failed_sync_reports_that_failure_and_no_damage() {
         volume_bytes: 1 << 20,
         allows_damage: false,
     };
-    let databases = Databases::new(Arc::new(Memory::default()), &config);
+    Databases::new(Arc::new(Memory::default()), &config)
+}
+
+#[test]
+fn a_read_after_a_failed_sync_reports_that_failure_and_no_damage() {
+    let databases = databases();
     let fails = Arc::new(AtomicBool::new(false));
     let file = FailingSync {
         file: databases.create("volume").unwrap(),
         fails: fails.clone(),
     };
-    let database = databases.open(Box::new(file), config.cache_bytes).unwrap();
+    let database = databases.open(Box::new(file), 0).unwrap();
     let set = |table| {
         database.write(Commit::OnePhase, |changes| {
             changes.set(table, b"key", Some(&[7; 10_000])).map(drop)
@@ -70,4 +78,26 @@ fn a_read_after_a_failed_sync_reports_that_failure_and_no_damage() {
     set(Table::Heads).unwrap_err();
     let read = backend::get(&*snapshot, Table::Chunks, b"key");
     assert!(matches!(read, Err(Error::Failed(_))), "{read:?}");
+}
+
+proptest! {
+    #[test]
+    fn runs_of_rows_join_and_replace_those_before_them(
+        writes in vec(btree_map((0..3u64, 0..30u64), 0..3000usize, 0..20), 1..5),
+    ) {
+        let databases = databases();
+        let database = databases.open(databases.create("volume").unwrap(), 0).unwrap();
+        let mut expected = BTreeMap::new();
+        for (number, lengths) in (0u8..).zip(writes) {
+            let row = |((place, index), length): ((u64, u64), usize)| {
+                let key = [place, index].map(u64::to_be_bytes).concat();
+                expected.insert(key.clone(), vec![number; length]);
+                (Table::Heads, Bytes::from(key), vec![Bytes::from(vec![number; length])])
+            };
+            let rows: Vec<_> = lengths.into_iter().map(row).collect();
+            database.write(Commit::OnePhase, |it| it.make(Table::Heads).and(it.put_all(&rows))).unwrap();
+        }
+        let found = backend::all(&*database.snapshot().unwrap(), Table::Heads, &[], &[1]).unwrap();
+        prop_assert_eq!(found, Vec::from_iter(expected));
+    }
 }

@@ -1,18 +1,23 @@
 //! redb's transactions as views of the tables.
 
-use std::ops::ControlFlow;
+use std::ops::{Bound, ControlFlow};
 use std::sync::OnceLock;
 
 use bytes::Bytes;
 use redb::{
-    ReadOnlyTable, ReadTransaction, ReadableTable, TableDefinition, TableHandle as _,
+    CursorError, ReadOnlyTable, ReadTransaction, ReadableTable, TableDefinition, TableHandle as _,
     WriteTransaction,
 };
 
 use super::{DatabaseFile, definition, storage_error, table_error};
 use crate::Error;
+use crate::backend::transaction::LogRow;
 use crate::backend::{Order, Read, Row, Visit};
-use crate::keys::Table;
+use crate::directory::PAGE_BYTES;
+use crate::keys::{Place, Table};
+
+/// A cursor builds the branches above its rows anew, once. That pays for rows that would split a leaf anyway.
+const CURSOR_BYTES_MIN: usize = PAGE_BYTES / 2;
 
 type ReadTable = ReadOnlyTable<&'static [u8], &'static [u8]>;
 
@@ -162,13 +167,43 @@ impl<'t> Changes<'t> {
         Ok(true)
     }
 
+    /// Sets rows of logs. Those of each log are in order.
+    pub(in crate::backend) fn put_all(&mut self, rows: &[LogRow]) -> Result<(), Error> {
+        let log = |(table, key, _): &LogRow| (*table, Place::of_key(key));
+        for run in rows.chunk_by(|one, next| log(one) == log(next)) {
+            for (table, key, pieces) in &run[self.insert_sorted(run)?..] {
+                self.put(*table, key, pieces)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Inserts the first rows of one table with a cursor, up to one that replaces a row or lies behind one. Returns their number.
+    fn insert_sorted(&mut self, rows: &[LogRow]) -> Result<usize, Error> {
+        let bytes: usize = rows.iter().flat_map(|it| &it.2).map(Bytes::len).sum();
+        // A chunk has a leaf of its own, and the cursor would copy it once more.
+        let is_worth = |(table, ..): &&LogRow| *table != Table::Chunks && bytes >= CURSOR_BYTES_MIN;
+        let Some((table, first, _)) = rows.first().filter(is_worth) else {
+            return Ok(0);
+        };
+        let open = self.open(*table)?;
+        let cursor = open.lower_bound_mut(Bound::Included(&first[..]));
+        let (mut cursor, mut inserted) = (cursor.map_err(storage_error)?, 0);
+        while let Some((_, key, pieces)) = rows.get(inserted)
+            && let [value] = &pieces[..]
+        {
+            match cursor.insert_before(&key[..], &value[..]) {
+                Ok(()) => inserted += 1,
+                Err(CursorError::Storage(error)) => return Err(storage_error(error)),
+                Err(_) => break,
+            }
+        }
+        cursor.close().map_err(storage_error)?;
+        Ok(inserted)
+    }
+
     /// Sets the row under `key` to `pieces`, back to back.
-    pub(in crate::backend) fn put(
-        &mut self,
-        table: Table,
-        key: &[u8],
-        pieces: &[Bytes],
-    ) -> Result<(), Error> {
+    fn put(&mut self, table: Table, key: &[u8], pieces: &[Bytes]) -> Result<(), Error> {
         if let [one] = pieces {
             return self.set(table, key, Some(one)).map(drop);
         }
