@@ -36,7 +36,7 @@ impl Header {
         (self.length as usize).div_ceil(PAYLOAD_BYTES).max(1) + 1
     }
 
-    fn put_block(self, frame: &mut Vec<u8>, payload: &[u8]) {
+    fn put_block(self, frame: &mut Vec<u8>, payload: &[u8], padding: &[u8; PAYLOAD_BYTES]) {
         let start = frame.len();
         frame.extend([0; 4]);
         frame.extend(((start / BLOCK_BYTES) as u32).to_be_bytes());
@@ -45,15 +45,15 @@ impl Header {
         frame.extend(self.length.to_be_bytes());
         frame.extend(self.crc.to_be_bytes());
         frame.extend_from_slice(payload);
-        frame.extend_from_slice(&[0; PAYLOAD_BYTES][payload.len()..]);
+        frame.extend_from_slice(&padding[payload.len()..]);
         let crc = crc32c(&frame[start + 4..]);
         frame[start..start + 4].copy_from_slice(&crc.to_be_bytes());
     }
 }
 
-/// The odd parity of payloads. That of all blocks of a frame but one is the missing payload.
-fn parity<'p>(payloads: impl Iterator<Item = &'p [u8]>) -> Vec<u8> {
-    let mut parity = vec![u8::MAX; PAYLOAD_BYTES];
+/// The odd parity of the first bytes of payloads. That of all blocks of a frame but one is the missing payload.
+fn parity<'p>(payloads: impl Iterator<Item = &'p [u8]>, bytes: usize) -> Vec<u8> {
+    let mut parity = vec![u8::MAX; bytes];
     for payload in payloads {
         for (sum, byte) in parity.iter_mut().zip(payload) {
             *sum ^= byte;
@@ -73,9 +73,11 @@ pub(super) fn encode(storage: u64, commit_sequence: u64, body: &[u8]) -> Vec<u8>
     let mut frame = Vec::with_capacity(header.blocks() * BLOCK_BYTES);
     let mut payloads = body.chunks(PAYLOAD_BYTES);
     for _ in 1..header.blocks() {
-        header.put_block(&mut frame, payloads.next().unwrap_or_default());
+        let payload = payloads.next().unwrap_or_default();
+        header.put_block(&mut frame, payload, &[0; PAYLOAD_BYTES]);
     }
-    header.put_block(&mut frame, &parity(body.chunks(PAYLOAD_BYTES)));
+    let parity = parity(body.chunks(PAYLOAD_BYTES), body.len().min(PAYLOAD_BYTES));
+    header.put_block(&mut frame, &parity, &[u8::MAX; PAYLOAD_BYTES]);
     frame
 }
 
@@ -117,7 +119,8 @@ pub(super) fn decode(header: Header, blocks: &[Block]) -> Option<Vec<u8>> {
 
 /// The same without a check. If several blocks are missing, meaningless bytes stand in for them.
 pub(super) fn join(header: Header, blocks: &[Block]) -> Vec<u8> {
-    let missing = LazyCell::new(|| parity(blocks.iter().map(|block| &block.payload[..])));
+    let payloads = blocks.iter().map(|block| &block.payload[..]);
+    let missing = LazyCell::new(|| parity(payloads, PAYLOAD_BYTES));
     let (mut body, mut found) = (Vec::new(), blocks.iter().peekable());
     for number in 0..header.blocks() - 1 {
         match found.next_if(|block| block.number == number) {
