@@ -125,7 +125,9 @@ impl Fixed {
 
 /// Encodes everything in front of the parts. The entry must have passed [`encoded_bytes`].
 pub(super) fn encode_head(group: RaftGroupId, entry: &Entry) -> Vec<u8> {
-    let mut head = vec![0; FIXED_BYTES];
+    // A part takes at most five bytes for its length, and four for its checksum.
+    let mut head = Vec::with_capacity(FIXED_BYTES + 9 * entry.parts.len() + entry.header.len());
+    head.resize(FIXED_BYTES, 0);
     let mut payload = 0;
     for part in &entry.parts {
         payload += part.bytes.len() as u32;
@@ -240,7 +242,7 @@ pub fn decode_entry(
 
 /// CRC-32C (Castagnoli), as in every checksum of Kelda.
 pub(super) fn crc32c(bytes: &[u8]) -> u32 {
-    crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, bytes) as u32
+    crc_fast::crc32_iscsi(bytes)
 }
 
 fn head_crc(group: RaftGroupId, index: LogIndex, head: &[u8]) -> u32 {

@@ -3,10 +3,10 @@
 //! A sealed value is `crc32c u32, body`; the checksum covers table, key and body, so that a row that turns up under
 //! another key is not taken for the right one.
 
-use crc_fast::CrcAlgorithm;
 use kelda_types::{LogIndex, NodeId, Offset, OffsetRow};
+use smallvec::SmallVec;
 
-use super::codec::{put_varint, take_varint};
+use super::codec::{crc32c, put_varint, take_varint};
 use super::keys::Table;
 use super::types::EntryId;
 
@@ -19,12 +19,13 @@ pub(super) const BLOCK_ROWS_MAX: usize = 256;
 
 /// Checksum that seals `body` under `key`.
 pub(super) fn seal(table: Table, key: &[u8], body: &[u8]) -> [u8; SEAL_BYTES] {
-    let mut digest = crc_fast::Digest::new(CrcAlgorithm::Crc32Iscsi);
-    digest.update(&[table as u8]);
-    digest.update(&(key.len() as u64).to_be_bytes());
-    digest.update(key);
-    digest.update(body);
-    (digest.finalize() as u32).to_be_bytes()
+    // Most rows are short, and each call of the checksum costs more than this copy.
+    let mut sealed = SmallVec::<[u8; 256]>::new();
+    sealed.push(table as u8);
+    for piece in [&(key.len() as u64).to_be_bytes(), key, body] {
+        sealed.extend_from_slice(piece);
+    }
+    crc32c(&sealed).to_be_bytes()
 }
 
 /// The body of a sealed value, if the checksum holds.
@@ -136,7 +137,9 @@ pub(super) fn joins_block(block: &[OffsetRow], next: &OffsetRow) -> bool {
 /// Encodes offset rows that belong together (see [`joins_block`]) without the first base offset, which is the key.
 /// The numbers are differences to the row in front, as varints: some five bytes a row.
 pub(super) fn encode_block(block: &[OffsetRow]) -> Vec<u8> {
-    let mut body = vec![OFFSETS_VERSION];
+    // A guess: the first row takes about 24 bytes, and the differences of the others 8.
+    let mut body = Vec::with_capacity(24 + 8 * block.len());
+    body.push(OFFSETS_VERSION);
     let Some(first) = block.first() else {
         return body;
     };

@@ -9,6 +9,7 @@ use std::sync::RwLock;
 
 use bytes::Bytes;
 use kelda_types::lock::Shared as _;
+use smallvec::SmallVec;
 
 use super::Order;
 use crate::keys::Table;
@@ -16,8 +17,8 @@ use crate::keys::Table;
 /// A value, or `None` for a row that was deleted.
 pub(super) type Value = Option<Bytes>;
 
-/// The versions of a row, ascending, each with the number of its transaction.
-type Versions = Vec<(u64, Value)>;
+/// The versions of a row, ascending, each with the number of its transaction. Most rows never get a second one.
+type Versions = SmallVec<[(u64, Value); 1]>;
 
 #[derive(Default)]
 pub(super) struct Memtable(RwLock<[BTreeMap<SortKey, (Bytes, Versions)>; Table::COUNT]>);
@@ -49,16 +50,20 @@ fn visible(versions: &Versions, version: u64) -> Option<&Value> {
     versions[..end].last().map(|(_, value)| value)
 }
 
+/// Removes the last version if it is this one. Returns whether it was.
+fn take_back(versions: &mut Versions, version: u64) -> bool {
+    versions.last().is_some_and(|(made, _)| *made == version) && versions.pop().is_some()
+}
+
 impl Memtable {
     /// Sets a row in the newest version. Returns whether that version had not set it before.
     pub(super) fn set(&self, version: u64, table: Table, key: &Bytes, value: Value) -> bool {
         let mut tables = self.0.writing();
         let row = tables[table as usize].entry(SortKey::of(key));
-        // Most rows never get a second version.
-        let (_, versions) = row.or_insert_with(|| (key.clone(), Vec::with_capacity(1)));
-        let replaced = versions.pop_if(|(made, _)| *made == version);
+        let (_, versions) = row.or_insert_with(|| (key.clone(), Versions::new()));
+        let is_replaced = take_back(versions, version);
         versions.push((version, value));
-        replaced.is_none()
+        !is_replaced
     }
 
     /// Takes back what the newest version did to a row.
@@ -66,7 +71,7 @@ impl Memtable {
         let rows = &mut self.0.writing()[table as usize];
         let key = SortKey::of(key);
         if let Some((_, versions)) = rows.get_mut(&key) {
-            versions.pop_if(|(made, _)| *made == version);
+            take_back(versions, version);
             if versions.is_empty() {
                 rows.remove(&key);
             }

@@ -27,7 +27,7 @@ pub(crate) struct Transaction {
     /// The rows that it set in the memtable, each once, with its first value.
     changed: Vec<Change>,
     /// The last values of those that it set again.
-    overwritten: [BTreeMap<Bytes, Value>; Table::COUNT],
+    overwritten: BTreeMap<(Table, Bytes), Value>,
     arena: BytesMut,
     /// New chunks by key, each in pieces. They are not copied to the memtable if they go straight to the volume.
     chunks: BTreeMap<Vec<u8>, Vec<Bytes>>,
@@ -47,7 +47,7 @@ impl Transaction {
         Self {
             view,
             changed: Vec::new(),
-            overwritten: Default::default(),
+            overwritten: BTreeMap::new(),
             arena: BytesMut::new(),
             chunks: BTreeMap::new(),
             truncates: false,
@@ -69,7 +69,9 @@ impl Transaction {
             memtable, version, ..
         } = &self.view;
         self.changed.retain_mut(|(table, key, value)| {
-            if let Some(last) = self.overwritten[*table as usize].remove(key) {
+            if !self.overwritten.is_empty()
+                && let Some(last) = self.overwritten.remove(&(*table, key.clone()))
+            {
                 *value = last;
             }
             let stays = value.is_some()
@@ -164,7 +166,7 @@ impl Transaction {
         if memtable.set(*version, table, &key, value.clone()) {
             self.changed.push((table, key, value));
         } else {
-            self.overwritten[table as usize].insert(key, value);
+            self.overwritten.insert((table, key), value);
         }
     }
 

@@ -20,6 +20,10 @@ pub(super) struct Recency {
 impl Recency {
     /// Notes that `group` was written to.
     pub(super) fn touch(&mut self, group: &Arc<RaftGroup>) {
+        let newest = self.by_time.last_key_value();
+        if newest.is_some_and(|(_, it)| Arc::ptr_eq(it, group)) {
+            return;
+        }
         self.now += 1;
         if let Some(before) = self.times.insert(group.id, self.now) {
             self.by_time.remove(&before);
