@@ -16,7 +16,7 @@ use openraft::{
 
 use super::{
     LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig,
-    encode::{self, AppliedState},
+    encode::{self, AppliedEncoder, AppliedState},
     log_store::SnapshotSlot,
     machines::{Machine, RetentionPoint},
     observer::Observer,
@@ -33,6 +33,7 @@ pub(crate) struct StateMachine {
     machine: Box<dyn Machine>,
     applied: Option<LogId>,
     membership: StoredMembership,
+    encoder: AppliedEncoder,
     snapshot: SnapshotSlot,
     observer: Observer,
 }
@@ -50,6 +51,7 @@ impl StateMachine {
             machine,
             applied: state.applied,
             membership: state.membership.clone(),
+            encoder: AppliedEncoder::new(&state.membership),
             snapshot,
             observer,
         }
@@ -58,6 +60,11 @@ impl StateMachine {
     /// The last applied entry, and the members as of it.
     pub(super) fn position(&self) -> (Option<LogId>, StoredMembership) {
         (self.applied, self.membership.clone())
+    }
+
+    fn set_membership(&mut self, membership: StoredMembership) {
+        self.encoder = AppliedEncoder::new(&membership);
+        self.membership = membership;
     }
 
     fn set_snapshot(&self, snapshot: Bytes) {
@@ -98,7 +105,7 @@ impl StateMachine {
 
     /// What is stored of the state, with that of the machine.
     fn encoded(&self, machine: Bytes) -> Bytes {
-        encode::encode_applied_parts(self.applied.as_ref(), &self.membership, machine)
+        self.encoder.encode(self.applied.as_ref(), machine)
     }
 
     async fn apply_chunk(
@@ -115,7 +122,7 @@ impl StateMachine {
             let reply = match entry.payload {
                 EntryPayload::Blank => Reply::Nothing,
                 EntryPayload::Membership(membership) => {
-                    self.membership = StoredMembership::new(Some(entry.log_id), membership);
+                    self.set_membership(StoredMembership::new(Some(entry.log_id), membership));
                     Reply::Nothing
                 }
                 EntryPayload::Normal(command) => {
@@ -192,7 +199,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             &mut applied,
         )?;
         self.applied = meta.last_log_id;
-        self.membership = meta.last_membership.clone();
+        self.set_membership(meta.last_membership.clone());
         applied.state = self.encoded(state);
         let snapshot = encode::encode_snapshot(meta, &machine);
         self.set_snapshot(snapshot.clone());

@@ -265,16 +265,38 @@ pub(super) fn encode_applied_parts(
     membership: &StoredMembership,
     machine: Bytes,
 ) -> Bytes {
-    stored::AppliedState {
-        applied: applied.map(stored_log_id),
-        membership: Some(stored_membership(
-            membership.membership(),
-            membership.log_id().as_ref(),
-        )),
-        machine,
+    AppliedEncoder::new(membership).encode(applied, machine)
+}
+
+/// Encodes the applied states of one membership. Each entry has a state, and few change the members.
+pub(super) struct AppliedEncoder {
+    /// A state that has nothing else.
+    membership: Box<[u8]>,
+}
+
+impl AppliedEncoder {
+    pub(super) fn new(membership: &StoredMembership) -> Self {
+        let stored = stored_membership(membership.membership(), membership.log_id().as_ref());
+        let state = stored::AppliedState {
+            membership: Some(stored),
+            ..Default::default()
+        };
+        let membership = state.encode_to_vec().into();
+        Self { membership }
     }
-    .encode_to_vec()
-    .into()
+
+    pub(super) fn encode(&self, applied: Option<&LogId>, machine: Bytes) -> Bytes {
+        let rest = stored::AppliedState {
+            applied: applied.map(stored_log_id),
+            membership: None,
+            machine,
+        };
+        // Two messages behind each other are one with the fields of both.
+        let mut state = Vec::with_capacity(self.membership.len() + rest.encoded_len());
+        state.extend_from_slice(&self.membership);
+        rest.encode_raw(&mut state);
+        state.into()
+    }
 }
 
 pub(super) fn decode_applied(bytes: &Bytes) -> Result<AppliedState, Invalid> {
