@@ -158,47 +158,29 @@ impl Sessions {
         append: RecentAppend,
         active_ms: i64,
     ) -> Option<Arc<str>> {
-        let (
-            id,
-            Session {
-                state: before,
-                encoded_recent,
-            },
-        ) = self
-            .remove(&stamp.id)
-            .unwrap_or_else(|| (stamp.id.as_str().into(), Session::default()));
-        let mut state = SessionState {
-            epoch: stamp.epoch,
-            last_sequence: stamp.sequence,
-            active_ms,
-            recent: before.recent,
-            owner: match before.owner {
-                0 => stamp.owner,
-                owner => owner,
-            },
-            first_sequence: None,
-            has_forecasts: before.has_forecasts,
-            refusal: before.refusal,
-        };
-        let mut begins = stamp.sequence == 0;
-        if stamp.records.is_some() {
-            begins = before.first_sequence.is_none() || before.epoch != stamp.epoch;
-            (state.first_sequence, state.last_sequence) = match begins {
-                true => (Some(stamp.sequence), stamp.sequence - 1),
-                false => (before.first_sequence, before.last_sequence),
-            };
-            state.last_sequence += i64::from(append.record_count);
-        }
-        let mut session = Session {
-            state,
-            encoded_recent,
-        };
-        if begins {
-            session.state.recent.clear();
-            session.encoded_recent.clear();
-        }
-        session.push(append);
-        self.insert_with_room(id, session)
+        self.change(&stamp.id, Session::default, |session| {
+            let state = &mut session.state;
+            let mut begins = stamp.sequence == 0;
+            if stamp.records.is_some() {
+                begins = state.first_sequence.is_none() || state.epoch != stamp.epoch;
+                if begins {
+                    state.first_sequence = Some(stamp.sequence);
+                    state.last_sequence = stamp.sequence - 1;
+                }
+                state.last_sequence += i64::from(append.record_count);
+            } else {
+                (state.first_sequence, state.last_sequence) = (None, stamp.sequence);
+            }
+            (state.epoch, state.active_ms) = (stamp.epoch, active_ms);
+            if state.owner == 0 {
+                state.owner = stamp.owner;
+            }
+            if begins {
+                state.recent.clear();
+                session.encoded_recent.clear();
+            }
+            session.push(append);
+        })
     }
 
     /// The refusal of an append for this condition. A writer of keys has given up all writes before a refused one, too.
@@ -225,24 +207,46 @@ impl Sessions {
             owner: stamp.owner,
             ..SessionState::default()
         };
-        let (id, mut session) = self
-            .remove(&stamp.id)
-            .unwrap_or_else(|| (stamp.id.as_str().into(), Session::new(unused())));
         let (epoch, sequence) = (stamp.epoch, stamp.sequence);
-        if session
-            .state
-            .refusal
-            .is_none_or(|it| (it.epoch, it.sequence) <= (epoch, sequence))
+        let refuse = |Session { state, .. }: &mut Session| {
+            if state
+                .refusal
+                .is_none_or(|it| (it.epoch, it.sequence) <= (epoch, sequence))
+            {
+                state.refusal = Some(Refusal {
+                    epoch,
+                    sequence,
+                    condition,
+                    found_revision,
+                });
+            }
+            state.active_ms = active_ms;
+        };
+        self.change(&stamp.id, || Session::new(unused()), refuse)
+    }
+
+    /// Changes a session, or a new one. Returns the session forgotten for it.
+    fn change(
+        &mut self,
+        id: &str,
+        new: impl FnOnce() -> Session,
+        change: impl FnOnce(&mut Session),
+    ) -> Option<Arc<str>> {
+        let Some(session) = self.by_id.get_mut(id) else {
+            let mut session = new();
+            change(&mut session);
+            return self.insert_with_room(id.into(), session);
+        };
+        let before_ms = session.state.active_ms;
+        self.bytes -= cost(id, &session.state);
+        change(session);
+        self.bytes += cost(id, &session.state);
+        if session.state.active_ms != before_ms
+            && let Some((_, id)) = self.by_idle.take(&(before_ms, id.into()))
         {
-            session.state.refusal = Some(Refusal {
-                epoch,
-                sequence,
-                condition,
-                found_revision,
-            });
+            self.by_idle.insert((session.state.active_ms, id));
         }
-        session.state.active_ms = active_ms;
-        self.insert_with_room(id, session)
+        None
     }
 
     fn insert_with_room(&mut self, id: Arc<str>, session: Session) -> Option<Arc<str>> {
@@ -299,8 +303,10 @@ impl Sessions {
     }
 
     fn forget_most_idle(&mut self) -> Option<Arc<str>> {
-        let (_, id) = self.by_idle.first()?.clone();
-        self.remove(&id).map(|(id, _)| id)
+        let (_, id) = self.by_idle.pop_first()?;
+        let session = self.by_id.remove(&id)?;
+        self.bytes -= cost(&id, &session.state);
+        Some(id)
     }
 
     /// The id must be new.
@@ -309,14 +315,6 @@ impl Sessions {
         self.by_idle
             .insert((session.state.active_ms, Arc::clone(&id)));
         self.by_id.insert(id, session);
-    }
-
-    fn remove(&mut self, id: &str) -> Option<(Arc<str>, Session)> {
-        let (id, session) = self.by_id.remove_entry(id)?;
-        self.bytes -= cost(&id, &session.state);
-        self.by_idle
-            .remove(&(session.state.active_ms, Arc::clone(&id)));
-        Some((id, session))
     }
 }
 
