@@ -351,8 +351,8 @@ impl Open {
         let (producer, client) = (Arc::clone(producer), Arc::clone(client));
         let proof = self.proof.clone();
         let queueing = async move { producer.begin_produce(&proof, call, &client).await };
-        let queueing = self.trace.next_message().within(queueing);
-        let queueing = driven(queueing.boxed());
+        // Boxed first, because it is large and each wrapper would move it.
+        let queueing = driven(self.trace.next_message().within(queueing.boxed()));
         self.queueing = Some(queueing.map(move |queued| (id, queued)).boxed());
         None
     }
@@ -372,7 +372,7 @@ fn crowding(client: &Arc<Client>) -> BoxFuture<'static, Event> {
 /// Gives work that has to wait a task of its own, which ends when this is dropped. Nothing polls a stream whose client does
 /// not read, and a waiter that is not polled keeps the permits that it is handed, while other clients wait for them.
 async fn driven<T: Send + 'static>(
-    mut work: BoxFuture<'static, Result<T, Error>>,
+    mut work: impl Future<Output = Result<T, Error>> + Send + Unpin + 'static,
 ) -> Result<T, Error> {
     if let Poll::Ready(done) = futures::poll!(&mut work) {
         return done;

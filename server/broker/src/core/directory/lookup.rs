@@ -174,7 +174,7 @@ impl TopicLookup {
             // The topic may have been deleted while this node was down. If nobody can say, it serves what it has.
             let until = self.started + START_TIMEOUT;
             if Instant::now() < until {
-                let _ = timeout_at(until, self.catch_up()).await;
+                let _ = timeout_at(until, self.catch_up()).boxed().await;
             }
         }
         let found = self.directory().topic_of(name, id).cloned();

@@ -76,7 +76,7 @@ impl Entry {
             return Self::staging(taken, StepEntry::new(append_time_ms, session_bytes_max));
         }
         let span = span_of(&taken.batches);
-        let mut open: Vec<Open> = Vec::new();
+        let mut open: Vec<Open> = Vec::with_capacity(taken.batches.len());
         let mut proposed = Vec::with_capacity(taken.batches.len());
         for pending in taken.batches {
             if !open.last().is_some_and(|last| last.takes(&pending)) {
