@@ -12,15 +12,17 @@ mod log;
 mod outbox;
 mod positions;
 mod queue;
+mod slot;
 mod stalls;
 mod stream;
 
-use std::{future::pending, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::BoxStream};
+use futures::{FutureExt as _, StreamExt as _, stream::BoxStream};
 use kelda_admission::{Answer, auth::Authorizer};
 use kelda_broker::{ConsumerGroups, Error, Reader, Throttle, Throttled};
+use slot::Slot;
 use stream::Stream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -41,9 +43,6 @@ struct Context {
     answer: Arc<Answer>,
     throttled: Arc<Throttled>,
 }
-
-/// One piece of work that is under way, or none.
-struct Slot<T>(Option<BoxFuture<'static, T>>);
 
 /// Starts the task of a stream, and returns its messages with their prefixes.
 pub(super) fn responses(
@@ -79,31 +78,4 @@ pub(super) fn responses(
         }
     }.boxed());
     ReceiverStream::new(receiver).boxed()
-}
-
-impl<T> Default for Slot<T> {
-    fn default() -> Self {
-        Self(None)
-    }
-}
-
-impl<T> Slot<T> {
-    fn is_free(&self) -> bool {
-        self.0.is_none()
-    }
-
-    /// Drops the work that was under way.
-    fn start(&mut self, work: impl Future<Output = T> + Send + 'static) {
-        self.0 = Some(work.boxed());
-    }
-
-    /// Waits for the work; without any, for ever. Safe to cancel.
-    async fn done(&mut self) -> T {
-        let Some(work) = &mut self.0 else {
-            return pending().await;
-        };
-        let done = work.await;
-        self.0 = None;
-        done
-    }
 }
