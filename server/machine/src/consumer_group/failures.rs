@@ -33,6 +33,13 @@ impl Blame {
 
 impl ConsumerGroup {
     pub(super) fn end_timers(&mut self) {
+        if self.queue.timers_until(self.now.steady_ms).next().is_some() {
+            self.end_leases_and_delays();
+        }
+        self.end_schedules();
+    }
+
+    fn end_leases_and_delays(&mut self) {
         let mut expired: BTreeMap<_, Vec<At>> = BTreeMap::new();
         for (until_ms, at) in self
             .queue
@@ -65,6 +72,9 @@ impl ConsumerGroup {
                 self.fail(at, None, &DeadLetterReason::LeaseExpired.into(), blame);
             }
         }
+    }
+
+    fn end_schedules(&mut self) {
         for _ in 0..DUE_AT_ONCE {
             let due = self
                 .queue
