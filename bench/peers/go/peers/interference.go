@@ -82,7 +82,7 @@ func oneAtATime(s system, call func(number int)) figures {
 		}
 		return waits
 	}
-	run(warmUp, 0)
+	run(warmUpTime(), warmUpRounds)
 	meter := startMeter()
 	waits := run(measured(), *leastRecords)
 	result := meter.stop(len(waits)).withPercentiles(waits)

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	workerCount = 8
-	warmUp      = 500 * time.Millisecond
+	workerCount  = 8
+	warmUp       = 500 * time.Millisecond
+	warmUpRounds = 5
 	// patience is how long a count of the broker may lag behind.
 	patience = 15 * time.Second
 )
@@ -44,7 +45,7 @@ func callers(s system) figures {
 		return slices.Concat(waits...)
 	}
 	// The first record of a partition opens it, so the warm-up goes round several times.
-	run(warmUp, int64(*partitions)*5)
+	run(warmUpTime(), int64(max(*partitions, *callerCount))*warmUpRounds)
 	meter := startMeter()
 	waits := run(measured(), sent.Load()+int64(*leastRecords))
 	result := meter.stop(len(waits)).withPercentiles(waits)
@@ -165,6 +166,14 @@ func stream(s system) figures {
 	result := meter.stop(count)
 	expect("stored", s.stored, skipped+count)
 	return result
+}
+
+// warmUpTime is none under callgrind. There the warm-up has a fixed number of records, so that each run has the same checkpoints.
+func warmUpTime() time.Duration {
+	if *callgrind {
+		return 0
+	}
+	return warmUp
 }
 
 func measured() time.Duration { return time.Duration(*seconds * float64(time.Second)) }
