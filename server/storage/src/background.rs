@@ -118,6 +118,11 @@ impl Share {
         demands.insert(self.number, (1.0, now + STEP_MAX));
     }
 
+    /// Leaves its part to the others until its next step, because the work has nothing to do.
+    pub fn release(&self) {
+        self.budget.0.state.locked().demands.remove(&self.number);
+    }
+
     /// Its rate, if one holds now.
     pub fn limit(&self, now: Instant) -> Option<f64> {
         let rate = match self.rate {
@@ -131,7 +136,7 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.budget.0.state.locked().demands.remove(&self.number);
+        self.release();
     }
 }
 

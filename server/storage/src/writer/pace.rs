@@ -50,8 +50,30 @@ impl Pace {
         self.credit.clamp(STEP_BYTES_MIN, STEP_BYTES_MAX)
     }
 
-    pub(super) fn stepped(&mut self) {
+    /// Each checkpoint asks for a step, and most of these find nothing to reclaim.
+    pub(super) fn stepped(&mut self, needs_another: bool) {
         self.share.spend(STEP_BYTES_MIN, 0.0, Instant::now());
         self.credit = 0;
+        if !needs_another {
+            self.share.release();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_that_finds_nothing_slows_no_other_work() {
+        const BYTES: u64 = 16 << 20;
+        for (needs_another, seconds) in [(false, 1), (true, 2)] {
+            let (budget, now) = (Budget::default(), Instant::now());
+            let (mut pace, mut other) = (Pace::new(&budget), budget.share(Rate::Always(BYTES)));
+            budget.note_append();
+            pace.stepped(needs_another);
+            other.spend(BYTES, 0.0, now);
+            assert_eq!(other.wait(now), Duration::from_secs(seconds));
+        }
     }
 }

@@ -84,7 +84,7 @@ impl Writer {
         if self.reclaims_in() == Some(Duration::ZERO) {
             let bytes = self.pace.locked().step_bytes();
             self.with_engine(|it| it.reclaim(bytes))?;
-            self.pace.locked().stepped();
+            self.pace.locked().stepped(self.shared.backend.reclaims());
         }
         let (checkpoint, suspects) =
             self.with_engine(|it| Ok((it.last_checkpoint(), it.take_suspects())))?;
