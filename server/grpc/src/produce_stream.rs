@@ -8,7 +8,7 @@ use std::{pin::Pin, sync::Arc, task::Poll, time::Duration};
 use bytes::Bytes;
 use futures::{
     FutureExt as _, StreamExt as _,
-    future::BoxFuture,
+    future::{BoxFuture, ready},
     stream::{self, BoxStream, FuturesUnordered},
 };
 use kelda_admission::{Client, auth::Authorizer};
@@ -114,6 +114,8 @@ struct Open {
     events: FuturesUnordered<BoxFuture<'static, Event>>,
     /// A refusal for lack of space, which waits for the acks before it: clients drop the stream when they get it.
     refusal: Option<ProduceAck>,
+    /// Other streams of its connection need it to be read. The stream answers that when it can do nothing else.
+    crowded_out: Option<Status>,
 }
 
 type Queueing = BoxFuture<'static, (u64, Result<PendingProduce, Error>)>;
@@ -197,6 +199,7 @@ impl Opening {
             committing: 0,
             events,
             refusal: None,
+            crowded_out: None,
         };
         Ok((welcome, open))
     }
@@ -262,6 +265,10 @@ impl Open {
                         None
                     }
                 },
+                () = ready(()), if self.crowded_out.is_some() => {
+                    self.give_way();
+                    None
+                }
             };
             if let Some(ack) = ack {
                 return Ok(Some(self.respond(ack)));
@@ -281,16 +288,24 @@ impl Open {
                 self.events.push(next_update(further));
                 return Some(ProduceStreamResponse { message });
             }
-            Event::Stopping | Event::CrowdedOut(_) if self.closed.is_some() => {}
+            Event::Stopping if self.closed.is_some() => {}
             Event::Stopping => self.closed = Some(Err(status(&Error::NotReady))),
-            // A stream that waits ends, so that its connection is read again. The appends that it has taken still get their acks.
-            Event::CrowdedOut(error) if self.queueing.is_some() || self.requests.is_waiting() => {
-                self.requests.discard();
-                self.closed = Some(Err(error));
-            }
-            Event::CrowdedOut(_) => self.events.push(crowding(&self.context.client)),
+            Event::CrowdedOut(error) => self.crowded_out = Some(error),
         }
         None
+    }
+
+    /// A stream that waits ends, so that its connection is read again. The appends that it has taken still get their acks.
+    fn give_way(&mut self) {
+        let Some(error) = self.crowded_out.take().filter(|_| self.closed.is_none()) else {
+            return;
+        };
+        if self.queueing.is_some() || self.requests.is_waiting() {
+            self.requests.discard();
+            self.closed = Some(Err(error));
+        } else {
+            self.events.push(crowding(&self.context.client));
+        }
     }
 
     fn ack(&self, correlation_id: u64, produced: Result<Produced, Error>) -> ProduceAck {
