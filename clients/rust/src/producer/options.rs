@@ -47,8 +47,8 @@ pub struct ProducerOptions {
 }
 
 impl ProducerOptions {
-    /// As `linger`: a batch is sent at once while fewer than 16 records are on their way. Otherwise it fills until those of
-    /// its partition have their acks.
+    /// As `linger`: a batch is sent at once while fewer than 16 records are on their way, if `in_flight` allows.
+    /// Otherwise it fills until those of its partition have their acks.
     // The struct can gain no field, so a time that no timer resolves stands for it.
     pub const LINGER_AUTO: Duration = Duration::from_nanos(1);
 

@@ -47,7 +47,7 @@ fn bounded(numbers: &[u64], what: &'static str) -> Result<(), Invalid> {
 /// it would change what it means, or drop it when it is written back.
 pub(super) fn whole<M: Message + Default>(bytes: &Bytes, what: &'static str) -> Result<M, Invalid> {
     let message = M::decode(bytes.clone()).map_err(|_| Invalid::new(what))?;
-    // Nodes write each message in one form only, so that only skipped fields make a difference.
+    // Nodes write each field in one form only, though in any order. So only skipped fields change the length.
     if message.encoded_len() == bytes.len() {
         Ok(message)
     } else {

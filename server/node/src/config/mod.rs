@@ -298,7 +298,7 @@ pub struct Config {
     /// more than its records. After a crash the node reads and verifies the file that it wrote last.
     #[arg(long, value_name = "SIZE", value_parser = size::size, default_value = "256MiB", help_heading = LIMITS)]
     pub volume_bytes: u64,
-    /// Threads that write to the disks, each to files of its own; 0: one for each --data-dir
+    /// Writers to the disks, each with threads and files of its own; 0: one for each --data-dir
     ///
     /// The number cannot change after the first start; from then on 0 stands for that number. A partition always has the same
     /// writer.

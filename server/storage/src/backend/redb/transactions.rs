@@ -178,7 +178,8 @@ impl<'t> Changes<'t> {
         Ok(())
     }
 
-    /// Inserts the first rows of one table with a cursor, up to one that replaces a row or lies behind one. Returns their number.
+    /// Inserts the first rows of one table with a cursor, and returns their number. It stops at a row in several pieces, and at
+    /// one that replaces a row or lies behind one.
     fn insert_sorted(&mut self, rows: &[LogRow]) -> Result<usize, Error> {
         let bytes: usize = rows.iter().flat_map(|it| &it.2).map(Bytes::len).sum();
         // A chunk has a leaf of its own, and the cursor would copy it once more.
