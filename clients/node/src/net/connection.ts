@@ -85,12 +85,13 @@ export class Connection {
   ): Promise<http2.ClientHttp2Stream> {
     if (this.#isClosed) throw new Error("the client is closed");
     const session = this.#choose();
-    // Node ends a stream before it resets it, and a member that ends its stream leaves its consumer
-    // group. Waiting for trailers holds that end back.
-    const waitForTrailers = path.endsWith("/Subscribe");
     const all = { ...headers, ":method": method, ":path": path };
-    const stream = session.request(all, { waitForTrailers });
-    stream.once("wantTrailers", () => stream.aborted || stream.sendTrailers({}));
+    const reset = path.endsWith("/Subscribe") ? new AbortController() : undefined;
+    const stream = session.request(all, { signal: reset?.signal });
+    // `close` also ends the stream, and a member that ends its stream leaves its consumer group. The
+    // signal only resets it. `waitForTrailers` must not hold the end back: if such a stream is
+    // destroyed right after `close`, Node 26 fails an assertion that kills the process.
+    if (reset) stream.close = () => reset.abort();
     // Connect would go on waiting for the headers of a stream that closes without an error.
     const unanswered = () => stream.emit("error", new Error("the connection was closed"));
     stream.once("close", unanswered).once("response", () => stream.off("close", unanswered));
