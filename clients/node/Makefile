@@ -2,6 +2,8 @@
 
 BIN := node_modules/.bin
 INSTALLED := node_modules/.package-lock.json
+# typedoc and scripts/api.js need TypeScript 6, so they have a package of their own.
+TOOLS := tools/$(INSTALLED)
 SOURCES := $(shell find src -name '*.ts')
 BUNDLE := $(BIN)/esbuild --bundle --format=esm --target=es2022 --log-level=warning
 
@@ -15,6 +17,9 @@ dist: dist/cjs/package.json
 $(INSTALLED): package.json package-lock.json
 	npm ci --prefer-offline --ignore-scripts --include=dev --no-dry-run --no-global --location=project --prefix .
 
+$(TOOLS): tools/package.json tools/package-lock.json
+	npm ci --prefer-offline --ignore-scripts --include=dev --prefix tools
+
 generate: $(INSTALLED)
 	buf generate
 
@@ -22,7 +27,7 @@ generate: $(INSTALLED)
 dist/cjs/package.json: $(INSTALLED) $(SOURCES) tsconfig.json tsconfig.dist.json
 	rm -rf dist
 	$(BIN)/tsc -p tsconfig.dist.json --noCheck --outDir dist/esm
-	$(BIN)/tsc -p tsconfig.dist.json --noCheck --outDir dist/cjs --module commonjs --moduleResolution node10
+	$(BIN)/tsc -p tsconfig.dist.json --noCheck --outDir dist/cjs --module commonjs --moduleResolution bundler
 	echo '{ "type": "module" }' >dist/esm/package.json
 	echo '{ "type": "commonjs" }' >$@
 
@@ -32,12 +37,12 @@ driver: dist
 	printf '#!/bin/sh\nexec node "$$(dirname "$$0")/driver.js"\n' >build/driver
 	chmod +x build/driver
 
-check: $(INSTALLED)
+check: $(INSTALLED) $(TOOLS)
 	$(BIN)/biome ci --error-on-warnings --colors=off
 	rm -rf build/check
 	$(BIN)/tsc
 	node --test --test-reporter=spec --test-timeout=300000 build/check/test/*.test.js
-	$(BIN)/typedoc
+	tools/$(BIN)/typedoc
 
 format: $(INSTALLED)
 	$(BIN)/biome check --write
@@ -54,7 +59,7 @@ browser: page
 
 include ../release.mk
 
-api: dist $(RELEASED)/clients/node/dist
+api: dist $(TOOLS) $(RELEASED)/clients/node/dist
 	node scripts/api.js $(RELEASED)/clients/node .
 
 $(RELEASED)/clients/node/dist: | $(INSTALLED) $(RELEASED)

@@ -4,8 +4,11 @@
 // Assignability would not do: it misses a removed option, and refuses every class with a private member.
 
 import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { resolve } from "node:path";
-import ts from "typescript";
+
+// TypeScript 7 lacks this API of the compiler, so ../tools has TypeScript 6.
+const ts = createRequire(new URL("../tools/", import.meta.url))("typescript");
 
 // Users write values of these types, and of all parameters.
 const INPUT = /^(\w*Options|NewRecord|Header|Transaction|UniqueJob|Logger|WithValue)\b|\(\d+\)/;

@@ -1,6 +1,6 @@
 import { Admin } from "./admin/admin.js";
 import { type Appended, type AppendOptions, append } from "./append.js";
-import { loadCodecs, unpack } from "./batch/codec.js";
+import { unpack } from "./batch/codec.js";
 import { BOOLEAN, check, checked, either, OBJECT, type Rules, TEXT } from "./check/options.js";
 import { withEnvironment } from "./environment.js";
 import { invalid } from "./errors.js";
@@ -175,7 +175,6 @@ export class Client implements AsyncDisposable {
    * @throws KeldaError UNKNOWN_TOPIC, TOPIC_REPLACED, or another error of its first stream.
    */
   async reader(topic: string, options: ReaderOptions = {}): Promise<Reader> {
-    await loadCodecs();
     return Reader.open(this.#channel, topic, options, unpack);
   }
 
@@ -193,7 +192,6 @@ export class Client implements AsyncDisposable {
    * @throws KeldaError UNKNOWN_TOPIC, or another error of its first stream.
    */
   async table(topic: string): Promise<Table> {
-    await loadCodecs();
     return Table.open(this.#channel, topic, unpack);
   }
 

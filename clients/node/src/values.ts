@@ -28,7 +28,8 @@ const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
  */
 export function jsonValue(data: unknown): string {
   return converting("encode the value as JSON", () => {
-    // `JSON.rawJSON` needs Node 21. A random mark tells a bigint from the strings of the data.
+    // Browsers run this too, and older ones lack `JSON.rawJSON`. A random mark tells a bigint from
+    // the strings of the data.
     let mark: string | undefined;
     const text = JSON.stringify(data, (_, part) => {
       if (typeof part === "bigint") {
@@ -106,7 +107,7 @@ export function readProtobuf<Schema extends DescMessage>(
 function parse(text: string): unknown {
   const rounded: unknown = JSON.parse(text);
   if (!/\d{16}/.test(text)) return rounded;
-  // A reviver sees the text of a number only from Node 21 on.
+  // In older browsers, a reviver does not see the text of a number.
   const quoted = text.replace(TOKENS, (it) => (isUnsafe(it) ? `"${it}"` : it));
   return quoted === text ? rounded : restored(rounded, JSON.parse(quoted));
 }

@@ -63,7 +63,9 @@ export async function serve(
     connectNodeAdapter({ routes: withStatus }),
   );
   server.on("session", (session) => sessions.push(session));
-  server.on("stream", (stream, headers) => onStream(stream, headers[":path"] ?? ""));
+  server.on("stream", (stream, headers) =>
+    onStream(stream as ServerHttp2Stream, headers[":path"] ?? ""),
+  );
   await once(server.listen(0, "127.0.0.1"), "listening");
   t.after(() => {
     server.close();

@@ -2,12 +2,13 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { constants, zstdCompressSync } from "node:zlib";
 import { create, toBinary } from "@bufbuild/protobuf";
 import { crc32c } from "@node-rs/crc32";
 import { lz4ContentSize, zstdContentSize } from "../src/batch/frames.js";
 import { KeldaError, Position, packBatch, partitionForKey, unpackBatch } from "../src/index.js";
 import { Backoff } from "../src/net/backoff.js";
-import { ErrorReasonSchema, RecordSetSchema } from "../src/proto.js";
+import { Compression, ErrorReasonSchema, RecordSetSchema } from "../src/proto.js";
 import { VERSION } from "../src/version.js";
 import { status } from "./support.js";
 
@@ -76,6 +77,20 @@ for (const compression of ["none", "lz4", "zstd", "gzip"] as const) {
     for (const bad of damaged) await assert.rejects(unpackBatch(bad), { code: "DATA_LOSS" });
   });
 }
+
+test("zstd: a frame need not say its size, but has the same limit, and nothing behind it", async () => {
+  const params = { [constants.ZSTD_c_contentSizeFlag]: 0 };
+  const unpacked = async (size: number, behind = "") => {
+    const batch = await packBatch([{ value: new Uint8Array(size) }]);
+    const records = Buffer.concat([zstdCompressSync(batch.records, { params }), utf8(behind)]);
+    assert.equal(zstdContentSize(records), undefined);
+    const compression = Compression.ZSTD;
+    return unpackBatch({ ...batch, compression, records, crc32c: crc32c(records) });
+  };
+  assert.equal((await unpacked(100_000))[0]?.value?.length, 100_000);
+  await assert.rejects(unpacked(16 << 20), { code: "DATA_LOSS" });
+  await assert.rejects(unpacked(1, "no frame"), { code: "DATA_LOSS" });
+});
 
 test("a batch with a wrong count is refused before its records are decoded", async () => {
   const batch = await packBatch([{}]);

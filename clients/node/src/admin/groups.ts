@@ -77,7 +77,7 @@ export class Groups {
     options?: CallOptions,
   ): AsyncGenerator<ConsumerGroup, void> {
     const next = checkedMessage(ListGroupsRequestSchema, request);
-    for (let { pageToken } = next; ; ) {
+    for (let { pageToken } = next; ;) {
       const page = await this.#channel.call(method.listGroups, { ...next, pageToken }, options);
       yield* page.groups;
       if (!page.nextPageToken) return;
@@ -203,7 +203,7 @@ export class Groups {
     request: MessageInitShape<typeof ListDeadLettersRequestSchema>,
     options?: CallOptions,
   ): AsyncGenerator<DeadLetter, void> {
-    for (let next = checkedMessage(ListDeadLettersRequestSchema, request); ; ) {
+    for (let next = checkedMessage(ListDeadLettersRequestSchema, request); ;) {
       const page = await this.#channel.call(method.listDeadLetters, next, options);
       yield* page.deadLetters;
       if (page.nextOffset === undefined) return;
@@ -220,7 +220,7 @@ export class Groups {
     options?: CallOptions,
   ): Promise<bigint> {
     let count = 0n;
-    for (let next = checkedMessage(RetryDeadLettersRequestSchema, request); ; ) {
+    for (let next = checkedMessage(RetryDeadLettersRequestSchema, request); ;) {
       const step = await this.#channel.call(method.retryDeadLetters, next, options);
       count += step.retriedCount;
       if (step.nextOffset === undefined) return count;
@@ -237,7 +237,7 @@ export class Groups {
     options?: CallOptions,
   ): Promise<bigint> {
     let count = 0n;
-    for (let next = checkedMessage(RedriveDeadLettersRequestSchema, request); ; ) {
+    for (let next = checkedMessage(RedriveDeadLettersRequestSchema, request); ;) {
       const step = await this.#channel.callOnce(method.redriveDeadLetters, next, options);
       count += step.redrivenCount;
       if (step.nextOffset === undefined) return count;

@@ -37,7 +37,7 @@ export class Schedules {
     options?: CallOptions,
   ): AsyncGenerator<Schedule, void> {
     const next = checkedMessage(ListSchedulesRequestSchema, request);
-    for (let { pageToken } = next; ; ) {
+    for (let { pageToken } = next; ;) {
       const page = await explained(
         this.#channel.call(method.listSchedules, { ...next, pageToken }, options),
       );

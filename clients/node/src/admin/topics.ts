@@ -71,7 +71,7 @@ export class Topics {
     options?: CallOptions,
   ): AsyncGenerator<Topic, void> {
     const next = checkedMessage(ListTopicsRequestSchema, request);
-    for (let { pageToken } = next; ; ) {
+    for (let { pageToken } = next; ;) {
       const page = await this.#channel.call(method.listTopics, { ...next, pageToken }, options);
       yield* page.topics;
       if (!page.nextPageToken) return;

@@ -1,5 +1,11 @@
-import { gunzipSync, gzipSync } from "node:zlib";
-import * as zstd from "@bokuweb/zstd-wasm";
+import {
+  constants,
+  gunzipSync,
+  gzipSync,
+  type Zlib,
+  zstdCompressSync,
+  zstdDecompressSync,
+} from "node:zlib";
 import { create, fromBinary } from "@bufbuild/protobuf";
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { crc32c } from "@node-rs/crc32";
@@ -20,7 +26,6 @@ import { RecordSetWriter, recordSize } from "./writer.js";
 
 const DECOMPRESSED_BYTES_MAX = 16 << 20;
 const RECORDS_MAX = 65_536;
-const ZSTD_LEVEL = 3;
 
 /** The compression of a batch. */
 export type Compression = "none" | "lz4" | "zstd" | "gzip";
@@ -28,19 +33,11 @@ export type Compression = "none" | "lz4" | "zstd" | "gzip";
 const COMPRESSORS: Record<Compression, [Wire, (bytes: Buffer) => Uint8Array]> = {
   none: [Wire.NONE, (bytes) => bytes],
   lz4: [Wire.LZ4, (bytes) => compressFrameSync(bytes)],
-  zstd: [Wire.ZSTD, (bytes) => zstd.compress(bytes, ZSTD_LEVEL)],
+  zstd: [Wire.ZSTD, (bytes) => zstdCompressSync(bytes)],
   gzip: [Wire.GZIP, (bytes) => gzipSync(bytes)],
 };
 
 export const COMPRESSION = oneOf(Object.keys(COMPRESSORS));
-
-let loading: Promise<void> | undefined;
-
-/** Compiles the WebAssembly of Zstandard, once. {@link pack} and {@link unpack} need it. */
-export function loadCodecs(): Promise<void> {
-  loading ??= zstd.init();
-  return loading;
-}
 
 /**
  * Packs records into a batch. A producer does this by itself.
@@ -53,7 +50,6 @@ export async function packBatch(
 ): Promise<RecordBatch> {
   check("records", records, ["iterable", (it) => Symbol.iterator in Object(it)]);
   check("compression", compression, COMPRESSION);
-  await loadCodecs();
   const writer = new RecordSetWriter();
   for (const given of records) {
     const record = checkedRecord(given);
@@ -68,7 +64,6 @@ export async function packBatch(
  * @throws KeldaError DATA_LOSS if the batch is damaged, or has more than 16 MiB of content.
  */
 export async function unpackBatch(batch: RecordBatch): Promise<LogRecord[]> {
-  await loadCodecs();
   return unpack(batch);
 }
 
@@ -114,13 +109,26 @@ function decompress(compression: Wire, bytes: Buffer): Uint8Array {
       checkSize(lz4ContentSize(bytes));
       return decompressFrameSync(bytes);
     case Wire.ZSTD:
-      checkSize(zstdContentSize(bytes) ?? 0);
-      return zstd.decompress(bytes, { defaultHeapSize: DECOMPRESSED_BYTES_MAX });
+      return decompressZstd(bytes);
     case Wire.GZIP:
       return gunzipSync(bytes, { maxOutputLength: DECOMPRESSED_BYTES_MAX });
     default:
       throw new Error(`compression ${compression} is unknown`);
   }
+}
+
+function decompressZstd(frame: Buffer): Uint8Array {
+  const size = zstdContentSize(frame) ?? constants.Z_DEFAULT_CHUNK;
+  checkSize(size);
+  const { buffer, engine } = zstdDecompressSync(frame, {
+    // Records are views of the chunk, so it should fit them. A full one would get a successor.
+    chunkSize: Math.max(size + 1, constants.Z_MIN_CHUNK),
+    maxOutputLength: DECOMPRESSED_BYTES_MAX,
+    info: true,
+  }) as unknown as { buffer: Buffer; engine: Zlib };
+  // The first releases of Node 26 ignore the option `rejectGarbageAfterEnd`.
+  if (engine.bytesWritten !== frame.length) throw new Error("bytes follow its Zstandard frame");
+  return buffer;
 }
 
 function checkSize(size: number): void {

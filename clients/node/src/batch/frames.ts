@@ -1,5 +1,5 @@
-// The libraries for LZ4 and Zstandard allocate whatever a frame asks for. These functions tell
-// that size before. They throw for a frame that is cut short.
+// These functions tell the size of a frame's content before it is decompressed: the library for LZ4
+// allocates whatever a frame asks for. They throw for a frame that is cut short.
 
 /** Returns the size that a Zstandard frame claims, if it claims one (RFC 8878, 3.1.1.1). */
 export function zstdContentSize(frame: Buffer): number | undefined {
@@ -42,7 +42,7 @@ function lz4BlockSize(block: Buffer): number {
   let at = 0;
   const extended = (nibble: number) => {
     let length = nibble;
-    for (let more = nibble === 15; more; ) {
+    for (let more = nibble === 15; more;) {
       const byte = block.readUInt8(at++);
       length += byte;
       more = byte === 255;

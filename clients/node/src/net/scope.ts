@@ -5,7 +5,7 @@ const ENDED = new Error("the work has ended");
 
 /**
  * The lifetime of some work. Aborting it aborts the scopes below it, and frees its timers and
- * listeners. `AbortSignal.any` cannot serve: on Node 20 it leaks below a signal that lives long.
+ * listeners. `AbortSignal.any` is not enough: it lets go of its sources only in garbage collection.
  */
 export class Scope {
   /** Its sleeps, and those of later scopes below it, do not keep the process alive. Node only. */

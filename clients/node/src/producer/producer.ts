@@ -1,5 +1,4 @@
 import { randomInt, randomUUID } from "node:crypto";
-import { loadCodecs } from "../batch/codec.js";
 import { framedSize, recordSize } from "../batch/writer.js";
 import { CALL_RULES, checked, SIGNAL, unsetIn } from "../check/options.js";
 import { checkedRecord, FIELDS } from "../check/record.js";
@@ -114,7 +113,7 @@ export class Producer implements AsyncDisposable {
     settings: ProducerSettings,
     log: Log,
   ) {
-    const [tracing] = await Promise.all([Tracing.load(), loadCodecs()]);
+    const tracing = await Tracing.load();
     const hello = { topic, sessionId: randomUUID(), withoutSequences: true, withUpdates: true };
     const wait = new Wait(log);
     const link = await channel.persist((call) => openLink(call, hello), {

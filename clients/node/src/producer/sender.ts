@@ -89,7 +89,7 @@ export class Sender {
   }
 
   async #run(first: Link): Promise<never> {
-    for (let error = await this.#serve(first); ; ) {
+    for (let error = await this.#serve(first); ;) {
       this.parts.scope.throwIfAborted();
       const next = error.retryable ? this.#resume(error) : this.#outlast(error);
       error = await next.then((link) => this.#serve(link), asKeldaError);

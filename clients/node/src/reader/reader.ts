@@ -200,7 +200,7 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
     let goesOn = false;
     try {
       if (!first) await this.#scope.sleep(this.#backoff.next());
-      for (let stream = first ?? (await this.#resume()); stream; ) {
+      for (let stream = first ?? (await this.#resume()); stream;) {
         let message: ConsumeResponse;
         this.#observer?.("waiting", this.#progress);
         try {

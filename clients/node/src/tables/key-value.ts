@@ -134,7 +134,7 @@ export class KeyValue {
 }
 
 async function* entries(read: (place: Place) => Promise<Page>): AsyncGenerator<Entry, void> {
-  for (let place: Place = {}; ; ) {
+  for (let place: Place = {}; ;) {
     const page = await read(place);
     yield* page.entries.map(toEntry);
     if (!page.nextPageToken) return;

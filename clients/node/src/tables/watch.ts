@@ -34,7 +34,7 @@ export async function* watch(
     call.serverStream(TableService.method.watchKeys, { topic, keys, resumeToken });
   try {
     let stream = await channel.persist(open, first);
-    for (let message = stream.first; ; ) {
+    for (let message = stream.first; ;) {
       resumeToken = message.resumeToken;
       for (const entry of message.entries) {
         yield { type: "entry", entry: toEntry(entry) };
