@@ -1,4 +1,5 @@
 // Produces three records and reads them back: node hello.js HOST:PORT
+/// <reference types="node" />
 import { Code, ConnectError, createClient } from "@connectrpc/connect";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { ConsumeService } from "./kelda/v1/consume_service_pb.js";
