@@ -4,7 +4,7 @@
 ARG BINARY=source
 
 # Docker's classic builder runs every stage, needed or not. So these two only choose a base, and the next one does the work.
-FROM docker.io/library/rust:1.95.0-slim-trixie AS source
+FROM docker.io/library/rust:1.100.1-slim-trixie AS source
 FROM docker.io/library/debian:trixie-slim AS prebuilt
 
 FROM ${BINARY} AS binary

@@ -24,8 +24,8 @@ struct Count {
 
 /// Asks the allocator.
 pub(crate) fn bytes() -> Option<AllocatorBytes> {
-    let json = MiMalloc::stats_json().ok()?;
-    let statistics: Statistics = serde_json::from_slice(json.to_bytes()).ok()?;
+    let json = mimalloc::stats_json()?;
+    let statistics: Statistics = serde_json::from_str(json.as_str()).ok()?;
     Some(AllocatorBytes {
         reserved: statistics.reserved.current,
         touched: statistics.committed.current,

@@ -211,7 +211,7 @@ impl Taken {
     /// Makes some of it, or all there is, a thing of its own.
     pub fn split(&self, amount: usize) -> Self {
         let split = |has: usize| Some(has.saturating_sub(amount));
-        let had = self.amount.fetch_update(Relaxed, Relaxed, split);
+        let had = self.amount.try_update(Relaxed, Relaxed, split);
         let amount = had.unwrap_or_default().min(amount);
         let split = Self::new(&self.pool, &self.client);
         split.amount.store(amount, Relaxed);

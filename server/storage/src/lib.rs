@@ -43,7 +43,7 @@ mod writers;
 #[cfg(test)]
 mod tests;
 
-pub use directory::{Directory, File};
+pub use directory::{Directory, File, RandomAccess};
 pub use error::{Damage, Error, OpenError, RECOVERY};
 pub use findings::{Finding, Problem};
 pub use founder::{delete_founder, read_founder, write_founder};

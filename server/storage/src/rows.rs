@@ -20,10 +20,10 @@ pub(super) const BLOCK_ROWS_MAX: usize = 256;
 /// Checksum that seals `body` under `key`.
 pub(super) fn seal(table: Table, key: &[u8], body: &[u8]) -> [u8; SEAL_BYTES] {
     // Most rows are short, and each call of the checksum costs more than this copy.
-    let mut sealed = SmallVec::<[u8; 256]>::new();
+    let mut sealed = SmallVec::<u8, 256>::new();
     sealed.push(table as u8);
     for piece in [&(key.len() as u64).to_be_bytes(), key, body] {
-        sealed.extend_from_slice(piece);
+        sealed.extend(piece);
     }
     crc32c(&sealed).to_be_bytes()
 }

@@ -4,10 +4,7 @@
 /// in the course of later allocations, and an idle process makes none. Without the feature `mimalloc`, it does nothing.
 pub fn release_free_pages() {
     #[cfg(feature = "mimalloc")]
-    // SAFETY: any thread may call it at any time, and it frees no block that is in use.
-    unsafe {
-        libmimalloc_sys::mi_collect(true);
-    }
+    mimalloc::collect(true);
 }
 
 #[cfg(all(test, feature = "mimalloc", target_os = "linux"))]

@@ -6,7 +6,7 @@ mod receiver;
 use std::{sync::Arc, time::Duration};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use kelda_server::telemetry::clock::now_ms;
 use kelda_tls::{Authority, Validity, pem};
 use rustix::process::{Pid, Signal, kill_process};

@@ -5,7 +5,7 @@
 
 use std::fmt::Write as _;
 
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use kelda_tls::Mode;
 use sha2::Sha256;
 

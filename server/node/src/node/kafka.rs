@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use futures::FutureExt as _;
 use kelda_admission::front_end::MakeFrontEnd;
 use kelda_kafka_port::Port;
 
@@ -62,7 +63,7 @@ pub(super) async fn while_starting<T, F: Future<Output = Result<T, StartError>>>
     let closing = async {
         let closing = closing?;
         tokio::time::sleep(QUICK_START).await;
-        Some(closing.await)
+        closing.map(Some).await
     };
     tokio::select! {
         biased;

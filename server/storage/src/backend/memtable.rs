@@ -18,7 +18,7 @@ use crate::keys::Table;
 pub(super) type Value = Option<Bytes>;
 
 /// The versions of a row, ascending, each with the number of its transaction. Most rows never get a second one.
-type Versions = SmallVec<[(u64, Value); 1]>;
+type Versions = SmallVec<(u64, Value), 1>;
 
 #[derive(Default)]
 pub(super) struct Memtable(RwLock<[BTreeMap<SortKey, (Bytes, Versions)>; Table::COUNT]>);
@@ -50,20 +50,15 @@ fn visible(versions: &Versions, version: u64) -> Option<&Value> {
     versions[..end].last().map(|(_, value)| value)
 }
 
-/// Removes the last version if it is this one. Returns whether it was.
-fn take_back(versions: &mut Versions, version: u64) -> bool {
-    versions.last().is_some_and(|(made, _)| *made == version) && versions.pop().is_some()
-}
-
 impl Memtable {
     /// Sets a row in the newest version. Returns whether that version had not set it before.
     pub(super) fn set(&self, version: u64, table: Table, key: &Bytes, value: Value) -> bool {
         let mut tables = self.0.writing();
         let row = tables[table as usize].entry(SortKey::of(key));
         let (_, versions) = row.or_insert_with(|| (key.clone(), Versions::new()));
-        let is_replaced = take_back(versions, version);
+        let replaced = versions.pop_if(|(made, _)| *made == version);
         versions.push((version, value));
-        !is_replaced
+        replaced.is_none()
     }
 
     /// Takes back what the newest version did to a row.
@@ -71,7 +66,7 @@ impl Memtable {
         let rows = &mut self.0.writing()[table as usize];
         let key = SortKey::of(key);
         if let Some((_, versions)) = rows.get_mut(&key) {
-            take_back(versions, version);
+            versions.pop_if(|(made, _)| *made == version);
             if versions.is_empty() {
                 rows.remove(&key);
             }

@@ -7,11 +7,10 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::mpsc::{SyncSender, sync_channel};
 
-use redb::StorageBackend;
 use rustix::fs::{FallocateFlags, fallocate};
 use rustix::io::Errno;
 
-use super::{Directory, File, paced};
+use super::{Directory, File, RandomAccess, paced};
 use crate::marker::private;
 
 /// Bytes of a block as counted by the operating system.
@@ -130,7 +129,7 @@ impl Directory for Files {
 #[derive(Debug)]
 pub(crate) struct PlainFile(pub(crate) fs::File);
 
-impl StorageBackend for PlainFile {
+impl RandomAccess for PlainFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
     }

@@ -5,17 +5,16 @@ use std::io;
 use std::sync::{Arc, Mutex};
 
 use kelda_types::lock::Locked as _;
-use redb::StorageBackend;
-use redb::backends::InMemoryBackend;
+use redb::{StorageBackend as _, backends::InMemoryBackend};
 
-use super::{Directory, File};
+use super::{Directory, File, RandomAccess};
 
 #[derive(Default)]
 pub(crate) struct Memory(Mutex<HashMap<String, Bytes>>);
 
 /// The bytes of a file, which outlive the database that closes it. Clones share them.
 #[derive(Clone, Debug, Default)]
-struct Bytes(Arc<InMemoryBackend>);
+pub(super) struct Bytes(Arc<InMemoryBackend>);
 
 impl Directory for Memory {
     fn create(&self, name: &str) -> io::Result<File> {
@@ -39,17 +38,17 @@ impl Directory for Memory {
     }
 }
 
-impl StorageBackend for Bytes {
+impl RandomAccess for Bytes {
     fn len(&self) -> io::Result<u64> {
-        self.0.len()
+        Ok(self.0.len()?)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.0.read(offset, out)
+        Ok(self.0.read(offset, out)?)
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        self.0.set_len(length)
+        Ok(self.0.set_len(length)?)
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -61,6 +60,6 @@ impl StorageBackend for Bytes {
         if self.0.len()? < end {
             self.0.set_len(end)?;
         }
-        self.0.write(offset, bytes)
+        Ok(self.0.write(offset, bytes)?)
     }
 }

@@ -6,10 +6,9 @@ mod overlay;
 mod paced;
 mod shadow;
 
+use std::fmt::Debug;
 use std::io;
 use std::ops::Range;
-
-use redb::StorageBackend;
 
 pub(super) use files::{Files, PlainFile};
 pub(super) use memory::Memory;
@@ -21,7 +20,26 @@ pub(super) use shadow::Shadow;
 pub(super) const PAGE_BYTES: usize = 4096;
 
 /// An open file.
-pub type File = Box<dyn StorageBackend>;
+pub type File = Box<dyn RandomAccess>;
+
+/// What a storage does with a file. Every method blocks.
+#[allow(clippy::len_without_is_empty, reason = "as std's metadata of a file")]
+pub trait RandomAccess: Debug + Send + Sync + 'static {
+    /// Its length in bytes.
+    fn len(&self) -> io::Result<u64>;
+
+    /// Fills all of `out`, or fails.
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()>;
+
+    /// Cuts it, or adds zeros.
+    fn set_len(&self, length: u64) -> io::Result<()>;
+
+    /// Makes all writes so far durable.
+    fn sync_data(&self) -> io::Result<()>;
+
+    /// Writes all of `bytes`, or fails.
+    fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
+}
 
 /// The files of one storage, by name. Every method blocks.
 pub trait Directory: Send + Sync + 'static {

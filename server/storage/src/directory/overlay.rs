@@ -4,9 +4,8 @@ use std::io;
 use std::sync::{Arc, Mutex, RwLock};
 
 use kelda_types::lock::{Locked as _, Shared as _};
-use redb::StorageBackend;
 
-use super::File;
+use super::{File, RandomAccess};
 use crate::reserve::Reserve;
 
 /// Lets redb open a file that must not change, or not yet: redb writes when it opens a database, and when it closes one.
@@ -85,7 +84,7 @@ fn before(end: u64, offset: u64, length: usize) -> usize {
     usize::try_from(end.saturating_sub(offset)).map_or(length, |bytes| bytes.min(length))
 }
 
-impl StorageBackend for Overlay {
+impl RandomAccess for Overlay {
     fn len(&self) -> io::Result<u64> {
         match &*self.0.changes.reading() {
             Some(changes) => Ok(changes.length),

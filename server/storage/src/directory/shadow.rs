@@ -5,10 +5,9 @@ use std::io;
 use std::sync::Mutex;
 
 use kelda_types::lock::Locked as _;
-use redb::StorageBackend as _;
-use redb::backends::InMemoryBackend;
 
-use super::{Directory, File, Overlay};
+use super::memory::Bytes;
+use super::{Directory, File, Overlay, RandomAccess as _};
 
 pub(crate) struct Shadow<D> {
     original: D,
@@ -42,7 +41,7 @@ impl<D> Shadow<D> {
 
 impl<D: Directory> Directory for Shadow<D> {
     fn create(&self, name: &str) -> io::Result<File> {
-        self.cover(name, Box::new(InMemoryBackend::new()))
+        self.cover(name, Box::new(Bytes::default()))
     }
 
     fn open(&self, name: &str) -> io::Result<File> {

@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{FutureExt as _, future::select};
 use kelda_types::{CATALOG_GROUP, RaftGroupId};
-use redb::StorageBackend;
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard};
 
 use super::disk::{Disk, Fault, Image, Random};
 use super::support::*;
 use super::{Directory, File};
 use crate::backend::{METADATA_FILE, MIRROR_FILE, WAL_FILE};
+use crate::directory::RandomAccess;
 use crate::{Config, Entry, Hooks, Storage};
 
 const VOLUME_BYTES: u64 = 2 << 20;
@@ -57,7 +57,7 @@ impl Directory for Gated<Disk> {
     }
 }
 
-impl StorageBackend for Gated<File> {
+impl RandomAccess for Gated<File> {
     fn len(&self) -> io::Result<u64> {
         self.0.len()
     }

@@ -15,9 +15,8 @@ use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use redb::StorageBackend;
-
 use super::{Directory, File};
+use crate::directory::RandomAccess;
 
 const SECTOR: usize = 512;
 const PAGE: u64 = 4096;
@@ -423,7 +422,7 @@ impl Directory for Disk {
     }
 }
 
-impl StorageBackend for DiskFile {
+impl RandomAccess for DiskFile {
     fn len(&self) -> io::Result<u64> {
         self.disk
             .with(|platter| Ok(platter.file(&self.name)?.live.len() as u64))

@@ -270,7 +270,7 @@ async fn rows_that_one_copy_loses_while_storage_runs_come_from_the_other() {
     let last = crate::rows::encode_id(id(1, 5));
     let file = &disk.after_kill()[METADATA_FILE];
     for at in (0..file.len()).filter(|at| file[*at..].starts_with(&last)) {
-        redb::StorageBackend::write(&disk.file(METADATA_FILE), at as u64, &[9]).unwrap();
+        crate::directory::RandomAccess::write(&disk.file(METADATA_FILE), at as u64, &[9]).unwrap();
     }
     // The checkpoint copies the damaged page.
     let vote = Bytes::from(payload(1, 300_000));

@@ -1,7 +1,7 @@
 //! Shrinks the file of a database. redb uses free pages again, but keeps them in the file.
 
 use kelda_types::lock::{Locked as _, Shared as _};
-use redb::CompactionError;
+use redb::{CompactionError, CompactionMode};
 
 use super::{Database, Handle, guarded, storage_error};
 use crate::Error;
@@ -17,7 +17,7 @@ impl Database {
         let Some(Handle::Writable(database)) = slot.as_mut() else {
             return Err(Error::Closed);
         };
-        let compacted = guarded(|| match database.compact() {
+        let compacted = guarded(|| match database.compact(CompactionMode::Balanced) {
             Ok(_) | Err(CompactionError::TransactionInProgress) => Ok(()),
             Err(CompactionError::Storage(error)) => Err(storage_error(error)),
             Err(other) => Err(Error::damaged(&other)),

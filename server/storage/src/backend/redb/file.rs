@@ -12,10 +12,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 use crate::Error;
-use crate::directory::File;
+use crate::directory::{File, RandomAccess};
 use crate::reserve::Reserve;
 
 thread_local! {
@@ -98,7 +98,7 @@ impl DatabaseFile {
     }
 }
 
-impl StorageBackend for DatabaseFile {
+impl RandomAccess for DatabaseFile {
     fn len(&self) -> io::Result<u64> {
         self.0.file.len()
     }
@@ -127,5 +127,31 @@ impl StorageBackend for DatabaseFile {
     fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let write = || self.0.file.write(offset, bytes);
         self.written(self.0.reserve.write(bytes.len() as u64, write))
+    }
+}
+
+/// A file as redb takes it.
+#[derive(Debug)]
+pub(crate) struct RedbFile<F>(pub(crate) F);
+
+impl<F: RandomAccess> StorageBackend for RedbFile<F> {
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.0.len()?)
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        Ok(self.0.read(offset, out)?)
+    }
+
+    fn set_len(&self, length: u64) -> Result<(), BackendError> {
+        Ok(self.0.set_len(length)?)
+    }
+
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.0.sync_data()?)
+    }
+
+    fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), BackendError> {
+        Ok(self.0.write(offset, bytes)?)
     }
 }

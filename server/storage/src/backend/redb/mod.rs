@@ -1,4 +1,4 @@
-//! One redb file. Outside of this module, only the trait of its files is used.
+//! One redb file.
 
 mod compact;
 mod file;
@@ -10,16 +10,16 @@ use std::sync::{Arc, Mutex, RwLock, Weak};
 
 use kelda_types::lock::{Locked as _, Shared as _};
 use redb::{
-    Builder, CommitError, DatabaseError, ReadOnlyDatabase, ReadableDatabase, StorageBackend as _,
-    StorageError, TableDefinition, TableError, TransactionError,
+    Builder, CommitError, DatabaseError, ReadOnlyDatabase, ReadableDatabase, StorageError,
+    TableDefinition, TableError, TransactionError,
 };
 
-use crate::directory::{Directory, File, Overlay, PAGE_BYTES};
+use crate::directory::{Directory, File, Overlay, PAGE_BYTES, RandomAccess as _};
 use crate::keys::Table;
 use crate::reserve::Reserve;
 use crate::{Config, Error};
 pub(super) use file::DatabaseFile;
-pub(crate) use file::{guarded, take_sync_time};
+pub(crate) use file::{RedbFile, guarded, take_sync_time};
 pub(super) use transactions::{Changes, Snapshot};
 
 type Definition = TableDefinition<'static, &'static [u8], &'static [u8]>;
@@ -140,7 +140,7 @@ impl Databases {
             let opened = Builder::new()
                 .set_cache_size(cache_bytes)
                 .set_check_integrity_on_open(verify == Verify::Always)
-                .create_with_backend(file);
+                .create_with_backend(RedbFile(file));
             opened.map(Handle::Writable).map_err(database_error)
         })
     }
@@ -150,7 +150,7 @@ impl Databases {
         self.open_with(file, |file| {
             let opened = Builder::new()
                 .set_cache_size(cache_bytes)
-                .open_read_only_with_backend(file);
+                .open_read_only_with_backend(RedbFile(file));
             opened.map(Handle::ReadOnly).map_err(database_error)
         })
     }

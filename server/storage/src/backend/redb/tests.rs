@@ -8,10 +8,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
-use redb::StorageBackend;
 
 use super::{Commit, Databases};
-use crate::directory::{File, Memory};
+use crate::directory::{File, Memory, RandomAccess};
 use crate::keys::Table;
 use crate::{Config, Error, backend};
 
@@ -21,7 +20,7 @@ struct FailingSync {
     fails: Arc<AtomicBool>,
 }
 
-impl StorageBackend for FailingSync {
+impl RandomAccess for FailingSync {
     fn len(&self) -> io::Result<u64> {
         self.file.len()
     }

@@ -13,10 +13,9 @@ use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
-use redb::StorageBackend as _;
 
 use super::redb::DatabaseFile;
-use crate::directory::{File, read_pages};
+use crate::directory::{File, RandomAccess as _, read_pages};
 use crate::keys::Table;
 use crate::{Config, Error};
 pub(super) use changes::Change;

@@ -5,7 +5,7 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
-use futures::{FutureExt as _, future::join_all};
+use futures::future::join_all;
 use kelda_storage::background::Budget;
 use tokio::task::yield_now;
 
