@@ -65,9 +65,8 @@ async def until(what, condition):
 
 async def cancel(tasks):
     tasks = list(tasks)
-    # Before Python 3.12, wait_for loses a cancellation that comes together with its result.
-    while running := [task for task in tasks if task.cancel()]:
-        await asyncio.wait(running, timeout=1)
+    for task in tasks:
+        task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
 
 

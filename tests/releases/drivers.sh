@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds the libraries of a release from the history, with their conformance drivers: tests/releases/drivers.sh COMMIT
-# They use the dependencies of today's drivers, which must be built. Java commits no stubs, so it also gets today's.
+# Today's drivers must be built: Java commits no stubs, so it gets today's, with their dependencies.
 set -euo pipefail
 root=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
 commit=${1:?name the commit of a release}
@@ -11,14 +11,23 @@ mkdir -p "$home"/clients/{python,go,node,java}/build "$home/clients/java/target"
 git -C "$root" archive "$commit" clients | tar -x -C "$home"
 
 cd "$home/clients/python"
-ln -s "$root/clients/python/build/venv" build/venv
+# The library of 0.4 cannot be imported on Python 3.14 or newer, so Debian's runs them all.
+venv=$root/target/released-clients/venv
+if [[ ! -e $venv/installed ]]; then
+    /usr/bin/python3 -m venv --clear "$venv"
+    git -C "$root" show "${LATEST_RELEASE:?name its commit}:clients/python/requirements-dev.txt" >"$venv/pins.txt"
+    "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile --constraint "$venv/pins.txt" \
+        grpcio protobuf googleapis-common-protos google-crc32c lz4 zstandard opentelemetry-sdk
+    touch "$venv/installed"
+fi
+ln -s "$venv" build/venv
 install -m 755 conformance/driver.sh build/driver
 
 cd ../go
 go build -C tools -buildvcs=false -o ../build/driver ./driver
 
 cd ../node
-ln -s "$root/clients/node/node_modules" node_modules
+npm ci --prefer-offline --ignore-scripts --no-audit --no-fund --silent
 node_modules/.bin/esbuild --bundle --format=esm --target=es2022 --log-level=warning --platform=node --packages=external \
     driver/main.ts --outfile=build/driver.js
 cp "$root/clients/node/build/driver" build/driver

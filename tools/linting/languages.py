@@ -34,7 +34,7 @@ NOT_CODE = re.compile(
     | ^tests/system/cluster/backup/format-\d+/.*\.(group|segment)$
     | ^server/tier/samples/format-\d+/.*\.(page|segment)$
     | ^\.ci/last-whole-run$
-    | (^|/)(\.(docker|git|npm)ignore|\.gitattributes|\.npmrc)$
+    | (^|/)(\.(docker|git|npm)ignore|\.gitattributes|\.npmrc|\.python-version)$
     | (^|/)(Dockerfile|LICENSE|Makefile|SHA256SUMS|go\.(mod|sum)|hosts|py\.typed)$""",
     re.VERBOSE,
 )

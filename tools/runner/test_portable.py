@@ -1,4 +1,4 @@
-"""What `make run` and `make test` start must work with the bash 3.2, the Python 3.9 and the BSD tools of macOS."""
+"""What `make run` and `make test` start must work with the bash 3.2 and the BSD tools of macOS."""
 
 import ast
 import re
@@ -51,15 +51,10 @@ def shell_faults(text):
 
 
 def python_faults(text):
-    """Returns the expressions that Python 3.9 on macOS cannot evaluate. Newer syntax raises SyntaxError."""
-    nodes = list(ast.walk(ast.parse(text, feature_version=(3, 9))))
-    names = [ast.unparse(node) for node in nodes if isinstance(node, ast.Attribute)]
-    linux = [name for name in names if re.fullmatch(r"os\.(waitid|sched_\w+|pidfd_open|pipe2)", name)]
-    faults = [name for name in linux if f'hasattr(os, "{name[3:]}")' not in text]
-    if "from __future__ import annotations" not in text:
-        annotations = [getattr(node, field, None) for node in nodes for field in ("annotation", "returns")]
-        faults += [it for it in map(ast.unparse, filter(None, annotations)) if " | " in it]
-    return faults
+    """Returns the functions that Python lacks on macOS."""
+    names = [ast.unparse(node) for node in ast.walk(ast.parse(text)) if isinstance(node, ast.Attribute)]
+    linux = [name for name in names if re.fullmatch(r"os\.(sched_\w+|pidfd_open|pipe2)", name)]
+    return [name for name in linux if f'hasattr(os, "{name[3:]}")' not in text]
 
 
 class Portable(unittest.TestCase):
@@ -79,5 +74,4 @@ class Portable(unittest.TestCase):
         self.assertEqual(shell_faults('a=()\nb "${a[@]}"\nb ${a[@]+"${a[@]}"}'), ['b "${a[@]}"'])
 
     def test_each_fault_of_a_python_program_is_found(self):
-        self.assertEqual(python_faults("def f(a: int | None): os.waitid()"), ["os.waitid", "int | None"])
-        self.assertRaises(SyntaxError, python_faults, "match a:\n  case 1: pass")
+        self.assertEqual(python_faults("os.pipe2(0)"), ["os.pipe2"])

@@ -6,7 +6,7 @@ import itertools
 import json
 import sys
 from base64 import b64decode
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any
 
@@ -281,7 +281,7 @@ class Driver(Tables):
         if request.get("offset") is not None:
             start = request["offset"]
         elif request.get("timestamp_ms") is not None:
-            start = datetime.fromtimestamp(0, timezone.utc) + timedelta(milliseconds=request["timestamp_ms"])
+            start = datetime.fromtimestamp(0, UTC) + timedelta(milliseconds=request["timestamp_ms"])
         elif request.get("position") is not None:
             start = kelda.Position.parse(request["position"])
         gaps: list[kelda.Gap] = []

@@ -84,6 +84,7 @@ class Broker:
         self.has_heartbeat = threading.Event()
         self.has_left = False
         self.partition_count = 2
+        self.window = 8
         self.topic_id = TOPIC_ID
         self.retention_ms = 3_600_000
         self.append_count = 0
@@ -206,7 +207,7 @@ class Broker:
         if hello.HasField("topic_id") and hello.topic_id != self.topic_id:
             self._abort(context, status(errors.TopicReplacedError))
         welcome = produce.ProduceWelcome(
-            window=8, limits=LIMITS, partition_count=self.partition_count, topic_id=self.topic_id
+            window=self.window, limits=LIMITS, partition_count=self.partition_count, topic_id=self.topic_id
         )
         yield produce.ProduceStreamResponse(welcome=welcome)
         for request in requests:

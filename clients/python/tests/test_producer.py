@@ -242,6 +242,7 @@ async def test_a_record_waits_only_while_16_are_in_flight(
     broker: Broker, client: kelda.Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("kelda._producer.accumulator._BUSY_LINGER", 3600)
+    broker.window = 32
     async with client.producer("t") as producer:
         with broker._lock:
             for value in VALUES[:16]:

@@ -1,8 +1,8 @@
-from datetime import datetime, timezone
+from compression import zstd
+from datetime import UTC, datetime
 
 import google_crc32c
 import pytest
-import zstandard
 from broker import status
 from google.rpc.error_details_pb2 import ErrorInfo
 from google.rpc.status_pb2 import Status
@@ -45,7 +45,7 @@ def test_damaged_batches_are_refused(compression: batch.Compression) -> None:
 
 def test_decompression_is_bounded() -> None:
     large = RecordSet(records=[LogRecord(value=bytes(16 << 20))]).SerializeToString()
-    undeclared = zstandard.ZstdCompressor(write_content_size=False).compress(large)
+    undeclared = zstd.compress(large, options={zstd.CompressionParameter.content_size_flag: False})
     bombs = [batch.pack(large, 1, "lz4"), batch.pack(large, 1, "zstd"), batch.pack(large, 1, "gzip")]
     for bomb in *bombs, with_bytes(RecordBatch(compression=COMPRESSION_ZSTD, record_count=1), undeclared):
         with pytest.raises(errors.DataLossError):
@@ -71,7 +71,7 @@ def test_other_text_is_no_position(text: str) -> None:
 
 
 def test_a_start_time_is_exact() -> None:
-    assert start_position(datetime(2001, 9, 9, 1, 46, 40, 1000, timezone.utc)).timestamp_ms == 10**12 + 1
+    assert start_position(datetime(2001, 9, 9, 1, 46, 40, 1000, UTC)).timestamp_ms == 10**12 + 1
 
 
 def test_every_reason_has_a_class() -> None:

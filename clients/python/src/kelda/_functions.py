@@ -9,6 +9,7 @@ from itertools import pairwise
 from kelda.errors._base import WrongTypeError
 
 NOT_ASYNC = "the handler must be async: write `async def`, or use kelda.sync"
+_CONSTANT_LOADS = ("LOAD_CONST", "LOAD_COMMON_CONSTANT", "LOAD_SMALL_INT")
 
 
 def check_function(function: Callable[..., object], name: str) -> None:
@@ -39,7 +40,7 @@ def is_never_awaitable(function: Callable[..., object]) -> bool:
     if is_async(function) or not inspect.isfunction(body):
         return False
     are_constant = [
-        step.opname == "RETURN_CONST" or (before.opname == "LOAD_CONST" and not step.is_jump_target)
+        before.opname in _CONSTANT_LOADS and not step.is_jump_target
         for before, step in pairwise(dis.get_instructions(body))
         if step.opname.startswith("RETURN_")
     ]

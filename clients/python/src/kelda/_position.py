@@ -1,7 +1,7 @@
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Literal
 
 from kelda.errors._base import require
@@ -12,7 +12,7 @@ Start = Literal["earliest", "latest"] | int | datetime
 
 _PAIR = "[0-9]{1,10}=[0-9]{1,19}(?:~[0-9]{1,19})?"
 _POSITION = re.compile(f"([0-9]{{1,20}}):({_PAIR}(?:,{_PAIR})*)")
-_UNIX_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_UNIX_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True)
@@ -58,7 +58,7 @@ class Position:
 def start_position(start: Start) -> StartPosition:
     """Returns the message for a start. A naive datetime is local time, as everywhere in Python."""
     if isinstance(start, datetime):
-        since = start.astimezone(timezone.utc) - _UNIX_EPOCH
+        since = start.astimezone(UTC) - _UNIX_EPOCH
         return StartPosition(timestamp_ms=since // timedelta(milliseconds=1))
     if isinstance(start, int):
         return StartPosition(offset=start)

@@ -1,3 +1,5 @@
+import builtins
+
 from kelda._net.transport import Transport
 from kelda._transaction import explained
 from kelda.errors._base import require_type
@@ -27,7 +29,7 @@ class Schedules:
         request = jobs.DeleteScheduleRequest(topic=topic, name=name)
         await explained(self._call(lambda node: node.jobs.DeleteSchedule, request, idempotent=False))
 
-    async def list(self, topic: str = "") -> list[jobs.Schedule]:
+    async def list(self, topic: str = "") -> builtins.list[jobs.Schedule]:
         """Returns the schedules of one topic or all."""
         request = jobs.ListSchedulesRequest(topic=topic)
         found: list[jobs.Schedule] = []

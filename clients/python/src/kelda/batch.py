@@ -4,11 +4,11 @@ import gzip
 import struct
 import zlib
 from collections.abc import Sequence
-from typing import Literal
+from compression import zstd
+from typing import Any, Literal
 
 import google_crc32c
 import lz4.frame
-import zstandard
 from google.protobuf.message import DecodeError
 
 from kelda.errors import DataLossError
@@ -21,7 +21,7 @@ Compression = Literal["none", "lz4", "zstd", "gzip"]
 """How a batch is compressed."""
 
 _DECOMPRESSED_BYTES_MAX = 16 << 20
-_ZSTD_WINDOW_BYTES_MAX = 128 << 20
+_ZSTD_WINDOW_LOG_MAX = 27  # 128 MiB
 
 
 def pack(records: bytes, count: int, compression: Compression = "none") -> RecordBatch:
@@ -30,7 +30,7 @@ def pack(records: bytes, count: int, compression: Compression = "none") -> Recor
     if compression == "lz4":
         records = lz4.frame.compress(records)
     elif compression == "zstd":
-        records = zstandard.compress(records)
+        records = zstd.compress(records)
     elif compression == "gzip":
         records = gzip.compress(records, compresslevel=6, mtime=0)
     return RecordBatch(
@@ -51,7 +51,7 @@ def unpack(batch: RecordBatch) -> Sequence[LogRecord]:
     try:
         records = RecordSet.FromString(_decompress(data, batch.compression)).records
     # lz4 raises RuntimeError.
-    except (DecodeError, RuntimeError, zlib.error, zstandard.ZstdError) as error:
+    except (DecodeError, RuntimeError, zlib.error, zstd.ZstdError) as error:
         raise DataLossError(f"a batch cannot be unpacked: {error}") from error
     if not records or len(records) != batch.record_count:
         raise DataLossError(f"a batch has {len(records)} records, but its count is {batch.record_count}")
@@ -62,12 +62,9 @@ def _decompress(data: bytes, compression: int) -> bytes:
     if compression in (record_pb2.COMPRESSION_UNSPECIFIED, record_pb2.COMPRESSION_NONE):
         return data
     if compression == record_pb2.COMPRESSION_ZSTD:
-        # The library allocates the size that a frame declares, whatever max_output_size says.
-        if zstandard.frame_content_size(data) > _DECOMPRESSED_BYTES_MAX:
-            raise DataLossError("a batch decompresses to more than 16 MiB")
-        zstd = zstandard.ZstdDecompressor(max_window_size=_ZSTD_WINDOW_BYTES_MAX)
-        return zstd.decompress(data, max_output_size=_DECOMPRESSED_BYTES_MAX, allow_extra_data=False)
-    if compression == record_pb2.COMPRESSION_LZ4:
+        options: dict[int, int] = {zstd.DecompressionParameter.window_log_max: _ZSTD_WINDOW_LOG_MAX}
+        decoder: Any = zstd.ZstdDecompressor(options=options)
+    elif compression == record_pb2.COMPRESSION_LZ4:
         decoder = lz4.frame.LZ4FrameDecompressor()
     elif compression == record_pb2.COMPRESSION_GZIP:
         decoder = zlib.decompressobj(wbits=16 + zlib.MAX_WBITS)

@@ -17,26 +17,28 @@ class _Ending:
     def reset(self) -> None:
         """Starts without producers: those of a parent process are not the business of its child."""
         self.senders: dict[Sender, asyncio.AbstractEventLoop] = {}
-        self.has_begun = self._has_finalizer = False
+        self.has_begun = self._has_finalizer = self._has_lost = False
 
     def watch(self, sender: Sender) -> None:
         """Takes a producer that has opened."""
         self.senders[sender] = asyncio.get_running_loop()
         children = sys.modules.get("multiprocessing.util")
         if children and not self._has_finalizer and children.process.parent_process() is not None:
-            # A child of multiprocessing ends with os._exit, which skips atexit.
+            # A forked child of multiprocessing drops the exit handlers of its parent.
             self._has_finalizer = True
             children.Finalize(None, self._end_child, exitpriority=-1000)
 
     def end(self) -> None:
         """Runs at exit."""
         if not self._flush():
+            self._has_lost = True
             _fail_at_exit()
 
     def _end_child(self) -> None:
-        if not self._flush():
-            _fail_at_exit()
-            raise SystemExit(1)
+        self.end()
+        if self._has_lost and sys.modules["multiprocessing"].get_start_method() != "spawn":
+            # After this handler, a forked child would call os._exit with the status of its function.
+            os._exit(1)
 
     def _flush(self) -> bool:
         """Returns whether all is stored. The producers stay open for exit handlers that run later."""

@@ -83,7 +83,7 @@ class Table(Resource):
         require(timeout is None or timeout > 0, "timeout must be above 0")
         try:
             await asyncio.wait_for(self._sync(), timeout or self._transport.timeout)
-        except asyncio.TimeoutError as cause:
+        except TimeoutError as cause:
             raise TimedOutError(f"the table of {self._topic} has not caught up in time") from cause
 
     async def close(self) -> None:

@@ -17,7 +17,7 @@ from kelda.v1.table_service_pb2 import WatchKeysRequest, WatchKeysResponse
 _SILENCE_MAX = 15.0
 
 
-async def watch(transport: Transport, request: WatchKeysRequest) -> AsyncGenerator[Entry | Current, None]:
+async def watch(transport: Transport, request: WatchKeysRequest) -> AsyncGenerator[Entry | Current]:
     """Yields the entries of one stream after another."""
     backoff, wait, is_current = Backoff(), Wait(f"the watch of {request.topic}"), False
     attempt = partial(_open, transport, request)

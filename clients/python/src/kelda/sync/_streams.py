@@ -50,7 +50,7 @@ class Delivery(Face[AsyncDelivery]):
         if not self.done():
             try:
                 self._portal.run(lambda: asyncio.wait_for(self._inner._batch.done.wait(), timeout))
-            except (asyncio.TimeoutError, TimeoutError):
+            except TimeoutError:
                 raise TimedOutError("the record has no result yet") from None
         return self._inner._receipt()
 

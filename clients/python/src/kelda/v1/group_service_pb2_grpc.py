@@ -6,7 +6,7 @@ import warnings
 from kelda.v1 import dead_letter_pb2 as kelda_dot_v1_dot_dead__letter__pb2
 from kelda.v1 import group_service_pb2 as kelda_dot_v1_dot_group__service__pb2
 
-GRPC_GENERATED_VERSION = '1.86.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 

@@ -5,7 +5,7 @@ import warnings
 
 from kelda.v1 import job_service_pb2 as kelda_dot_v1_dot_job__service__pb2
 
-GRPC_GENERATED_VERSION = '1.86.0'
+GRPC_GENERATED_VERSION = '1.86.1'
 GRPC_VERSION = grpc.__version__
 _version_not_supported = False
 
