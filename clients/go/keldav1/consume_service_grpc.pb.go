@@ -54,20 +54,20 @@ type ConsumeServiceClient interface {
 	Consume(ctx context.Context, in *ConsumeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ConsumeResponse], error)
 	// Makes the caller a member of a consumer group. One stream to any node is all that a member needs.
 	//
-	//	new --hello--> joining --welcome--> active --the member closes its side--> leaving --last confirm--> OK
-	//	                  ^                   |
-	//	                  |                   | drain, silence, a retryable error, or a broken connection
-	//	                  |                   v
-	//	                  +--resume_token-- disconnected --session timeout--> removed
+	//   new --hello--> joining --welcome--> active --the member closes its side--> leaving --last confirm--> OK
+	//                     ^                   |
+	//                     |                   | drain, silence, a retryable error, or a broken connection
+	//                     |                   v
+	//                     +--resume_token-- disconnected --session timeout--> removed
 	//
-	//	while active    member                        broker
-	//	  always        credit                   -->
-	//	                                         <--  records, gap, throttled
-	//	                heartbeat               <-->  heartbeat
-	//	  LOG                                    <--  assign, revoke
-	//	                commit, revoke_done      -->
-	//	  queues        settle                   -->
-	//	  always                                 <--  confirm
+	//   while active    member                        broker
+	//     always        credit                   -->
+	//                                            <--  records, gap, throttled
+	//                   heartbeat               <-->  heartbeat
+	//     LOG                                    <--  assign, revoke
+	//                   commit, revoke_done      -->
+	//     queues        settle                   -->
+	//     always                                 <--  confirm
 	//
 	// Messages take effect in their order; none has to wait for an answer. A member that leaves gives its partitions up and
 	// releases its leases. A disconnected member keeps both, and SHOULD resume at once. A resumed LOG stream starts at the
@@ -171,20 +171,20 @@ type ConsumeServiceServer interface {
 	Consume(*ConsumeRequest, grpc.ServerStreamingServer[ConsumeResponse]) error
 	// Makes the caller a member of a consumer group. One stream to any node is all that a member needs.
 	//
-	//	new --hello--> joining --welcome--> active --the member closes its side--> leaving --last confirm--> OK
-	//	                  ^                   |
-	//	                  |                   | drain, silence, a retryable error, or a broken connection
-	//	                  |                   v
-	//	                  +--resume_token-- disconnected --session timeout--> removed
+	//   new --hello--> joining --welcome--> active --the member closes its side--> leaving --last confirm--> OK
+	//                     ^                   |
+	//                     |                   | drain, silence, a retryable error, or a broken connection
+	//                     |                   v
+	//                     +--resume_token-- disconnected --session timeout--> removed
 	//
-	//	while active    member                        broker
-	//	  always        credit                   -->
-	//	                                         <--  records, gap, throttled
-	//	                heartbeat               <-->  heartbeat
-	//	  LOG                                    <--  assign, revoke
-	//	                commit, revoke_done      -->
-	//	  queues        settle                   -->
-	//	  always                                 <--  confirm
+	//   while active    member                        broker
+	//     always        credit                   -->
+	//                                            <--  records, gap, throttled
+	//                   heartbeat               <-->  heartbeat
+	//     LOG                                    <--  assign, revoke
+	//                   commit, revoke_done      -->
+	//     queues        settle                   -->
+	//     always                                 <--  confirm
 	//
 	// Messages take effect in their order; none has to wait for an answer. A member that leaves gives its partitions up and
 	// releases its leases. A disconnected member keeps both, and SHOULD resume at once. A resumed LOG stream starts at the

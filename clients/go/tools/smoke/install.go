@@ -45,7 +45,7 @@ func (p project) install(ctx context.Context, heading string) error {
 	_, quickStart, _ = strings.Cut(quickStart, "```go\n")
 	quickStart, _, _ = strings.Cut(quickStart, "```")
 	return errors.Join(readmeErr, sumsErr,
-		p.write("go.mod", "module quickstart\n\ngo 1.25.0\n"),
+		p.write("go.mod", "module quickstart\n\ngo 1.27.0\n"),
 		p.write("go.sum", string(sums)),
 		p.write("main.go", quickStart),
 		p.follow(ctx, heading))

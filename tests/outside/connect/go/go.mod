@@ -1,8 +1,8 @@
 module github.com/kelda-io/kelda/tests/outside/connect/go
 
-go 1.25.0
+go 1.27.0
 
 require (
-	connectrpc.com/connect v1.19.1
+	connectrpc.com/connect v1.21.1
 	google.golang.org/protobuf v1.36.12
 )
