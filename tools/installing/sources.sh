@@ -150,7 +150,6 @@ fetch_conda() {
     quietly micromamba "$verb" --yes --root-prefix "$TOOLS/conda-cache" --prefix "$TOOLS/conda" \
         --override-channels --channel conda-forge "${packages[@]}" || fail "USE_CONDA=no does without conda-forge"
     rm -rf "$TOOLS/conda-cache"
-    [[ ! -e $TOOLS/conda/bin/gofmt ]] || ln -sf ../conda/bin/gofmt "$TOOLS/bin/gofmt"
     register conda/bin "$@"
 }
 
