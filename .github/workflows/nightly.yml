@@ -24,6 +24,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install
+      - uses: actions/setup-python@v6
       - uses: Swatinem/rust-cache@v2
       # Each run takes seeds that no run before it had.
       - run: make simulation SEEDS=1000 FROM=$((GITHUB_RUN_NUMBER * 1000))
@@ -35,7 +36,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: rustup toolchain install && rustup toolchain install nightly --profile minimal
+      - run: rustup toolchain install
+      - uses: actions/setup-python@v6
       - uses: Swatinem/rust-cache@v2
         with:
           workspaces: fuzz

@@ -42,6 +42,7 @@ jobs:
       # The checkout belongs to the runner's user, and the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup toolchain install
+      - uses: actions/setup-python@v6
       - run: apt-get update && apt-get install --yes --no-install-recommends adduser lintian systemd
       - run: make package
       - run: tests/outside/install/packages.sh target/pgo/kelda
