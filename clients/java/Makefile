@@ -3,7 +3,7 @@
 # These programs end before the optimising compiler or a parallel collector would pay off.
 QUICK := -XX:+UseSerialGC -XX:TieredStopAtLevel=1
 MVN := MAVEN_OPTS="$(QUICK) $$MAVEN_OPTS" mvn --batch-mode --no-transfer-progress -Dstyle.color=never
-JAVAC := javac $(addprefix -J,$(QUICK)) --release 17 -proc:none -Xlint:all -Werror
+JAVAC := javac $(addprefix -J,$(QUICK)) --release 25 -proc:none -Xlint:all -Werror
 FORMAT := java $(QUICK) -jar target/tools/format.jar
 SOURCES := $(shell find src driver examples -name '*.java')
 

@@ -54,19 +54,19 @@ cat >"$work/pom.xml" <<POM
   <artifactId>user</artifactId>
   <version>1</version>
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
   <dependencies>$(block '### The dependency')</dependencies>
   <build><plugins>
     <plugin>
       <artifactId>maven-compiler-plugin</artifactId>
-      <version>3.14.1</version>
+      <version>3.16.0</version>
       <configuration><compilerArgs><arg>-Xlint:all</arg><arg>-Werror</arg></compilerArgs></configuration>
     </plugin>
     <plugin>
       <artifactId>maven-dependency-plugin</artifactId>
-      <version>3.8.1</version>
+      <version>3.11.0</version>
     </plugin>
   </plugins></build>
 </project>
