@@ -366,18 +366,17 @@ public final class Driver {
       builder.skipDamaged();
     }
     if (Json.flag(request, "skip_gaps")) {
-      builder.skipGaps(
-          it ->
-              seen.add(
-                  Json.object(
-                      "partition",
-                      it.partition(),
-                      "from_offset",
-                      it.fromOffset(),
-                      "to_offset",
-                      it.toOffset(),
-                      "deletions_missed",
-                      it.deletionsMissed() ? true : null)));
+      builder.skipGaps(it ->
+          seen.add(
+              Json.object(
+                  "partition",
+                  it.partition(),
+                  "from_offset",
+                  it.fromOffset(),
+                  "to_offset",
+                  it.toOffset(),
+                  "deletions_missed",
+                  it.deletionsMissed() ? true : null)));
     }
     Json.number(request, "offset").ifPresent(builder::fromOffset);
     Json.number(request, "timestamp_ms")

@@ -108,13 +108,12 @@ public final class Tasks {
             .member(topic + "-shipping", topic)
             .mode(Member.Mode.QUEUE)
             .concurrency(8)
-            .start(
-                record -> {
-                  done.countDown();
-                  if (record.valueText().contains("anvil")) {
-                    throw new RejectException("too heavy"); // Other exceptions mean a retry.
-                  }
-                });
+            .start(record -> {
+              done.countDown();
+              if (record.valueText().contains("anvil")) {
+                throw new RejectException("too heavy"); // Other exceptions mean a retry.
+              }
+            });
     try (worker) {
       done.await();
     }

@@ -176,11 +176,10 @@ final class Callbacks {
     }
     if (error instanceof UnsentOutputsException) {
       run.hasYielded = true;
-      report(
-          () -> {
-            session.fail(error);
-            session.finish(run, error);
-          });
+      report(() -> {
+        session.fail(error);
+        session.finish(run, error);
+      });
       return false;
     }
     // A program that stops often closes what its handlers need, whether they see the signal or not.

@@ -116,21 +116,20 @@ final class Leases {
 
   /** Asks for the extensions that are due. */
   void extend(long length, long now) {
-    held.forEach(
-        (id, lease) -> {
-          if (lease.extendAt <= now) {
-            lease.extendAt = Clock.NEVER;
-            lease.askedAt = now;
-            if (lease.extended.isEmpty()) {
-              return;
-            }
-            var extend =
-                address(verdict(SettleAction.SETTLE_ACTION_EXTEND, ""), lease.place, id)
-                    .setDurationMs(length);
-            lease.extended.forEach(offset -> addOffset(extend, offset));
-            settlements.add(extend);
-          }
-        });
+    held.forEach((id, lease) -> {
+      if (lease.extendAt <= now) {
+        lease.extendAt = Clock.NEVER;
+        lease.askedAt = now;
+        if (lease.extended.isEmpty()) {
+          return;
+        }
+        var extend =
+            address(verdict(SettleAction.SETTLE_ACTION_EXTEND, ""), lease.place, id)
+                .setDurationMs(length);
+        lease.extended.forEach(offset -> addOffset(extend, offset));
+        settlements.add(extend);
+      }
+    });
   }
 
   long wakeAt() {

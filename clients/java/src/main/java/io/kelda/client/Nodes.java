@@ -109,14 +109,13 @@ final class Nodes {
   CompletableFuture<Boolean> isLost(Node node) {
     List<Node> others = nodes.stream().filter(other -> other != node).toList();
     return node.probe()
-        .thenCompose(
-            health -> {
-              boolean isSilent = health.state() == State.SILENT;
-              if (health.state() != State.NOT_READY || others.isEmpty()) {
-                return CompletableFuture.completedFuture(isSilent);
-              }
-              return race(others).thenApply(best -> best.state() == State.SERVING);
-            });
+        .thenCompose(health -> {
+          boolean isSilent = health.state() == State.SILENT;
+          if (health.state() != State.NOT_READY || others.isEmpty()) {
+            return CompletableFuture.completedFuture(isSilent);
+          }
+          return race(others).thenApply(best -> best.state() == State.SERVING);
+        });
   }
 
   void requireOpen() {
@@ -145,15 +144,14 @@ final class Nodes {
         };
     first.thenAccept(win).thenRun(() -> next.complete(null));
     AFTER_HEAD_START.execute(() -> next.complete(null));
-    next.thenRun(
-        () -> {
-          if (!best.isDone()) {
-            CompletableFuture<Health> rest = race(order.subList(1, order.size()));
-            rest.thenAccept(win);
-            first.thenAcceptBoth(
-                rest, (a, b) -> best.complete(a.state().compareTo(b.state()) <= 0 ? a : b));
-          }
-        });
+    next.thenRun(() -> {
+      if (!best.isDone()) {
+        CompletableFuture<Health> rest = race(order.subList(1, order.size()));
+        rest.thenAccept(win);
+        first.thenAcceptBoth(
+            rest, (a, b) -> best.complete(a.state().compareTo(b.state()) <= 0 ? a : b));
+      }
+    });
     return best;
   }
 }

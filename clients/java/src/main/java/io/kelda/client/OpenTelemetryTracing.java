@@ -48,15 +48,14 @@ final class OpenTelemetryTracing extends Tracing {
     }
     Span span = span("send", topic, SpanKind.PRODUCER).startSpan();
     if (span.isRecording()) {
-      result.peek(
-          (receipt, error) -> {
-            if (error == null) {
-              locate(span, receipt.partition(), receipt.offset());
-            } else {
-              fail(span, error);
-            }
-            span.end();
-          });
+      result.peek((receipt, error) -> {
+        if (error == null) {
+          locate(span, receipt.partition(), receipt.offset());
+        } else {
+          fail(span, error);
+        }
+        span.end();
+      });
     }
     return inject(record, span);
   }

@@ -209,14 +209,13 @@ final class Partitions {
     List<Place> places = uncommitted.stream().limit(Session.ENTRIES_MAX).toList();
     places.forEach(uncommitted::remove);
     return places.stream()
-        .map(
-            place ->
-                GroupOffset.newBuilder()
-                    .setTopic(place.topic())
-                    .setPartition(place.partition())
-                    .setOffset(owned.get(place).done)
-                    .setEpoch(owned.get(place).assigned.getEpoch())
-                    .build())
+        .map(place ->
+            GroupOffset.newBuilder()
+                .setTopic(place.topic())
+                .setPartition(place.partition())
+                .setOffset(owned.get(place).done)
+                .setEpoch(owned.get(place).assigned.getEpoch())
+                .build())
         .toList();
   }
 

@@ -226,13 +226,12 @@ public final class Producer implements AutoCloseable {
   /** Waits for the next attempt of a refused sender. In its own callbacks, the refusal stands. */
   private void revive() {
     synchronized (accumulator) {
-      thread.awaitSafely(
-          () -> {
-            long attempt = sender.askForAttempt();
-            while (!isClosing && sender.stopped() == null && !sender.hasMade(attempt)) {
-              await(Clock.NEVER);
-            }
-          });
+      thread.awaitSafely(() -> {
+        long attempt = sender.askForAttempt();
+        while (!isClosing && sender.stopped() == null && !sender.hasMade(attempt)) {
+          await(Clock.NEVER);
+        }
+      });
       requireOpen();
     }
   }

@@ -96,12 +96,11 @@ final class Progress {
     var request = first.toBuilder().clearStart().clearPartitions().setTopicId(topicId);
     // That also finds the partitions that were added meanwhile.
     request.setAllPartitions(first.getFollow());
-    offsets.forEach(
-        (partition, offset) -> {
-          if (offset < stop(partition)) {
-            request.addPartitions(startAt(partition, offset, horizons.get(partition)));
-          }
-        });
+    offsets.forEach((partition, offset) -> {
+      if (offset < stop(partition)) {
+        request.addPartitions(startAt(partition, offset, horizons.get(partition)));
+      }
+    });
     hasEnded = request.getPartitionsCount() == 0;
     return hasEnded ? null : request.build();
   }

@@ -321,10 +321,9 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
       request.clearStart().clearPartitions().setTopicId(position.topicId());
       position
           .offsets()
-          .forEach(
-              (partition, offset) ->
-                  request.addPartitions(
-                      Progress.startAt(partition, offset, position.horizon(partition))));
+          .forEach((partition, offset) ->
+              request.addPartitions(
+                  Progress.startAt(partition, offset, position.horizon(partition))));
       return this;
     }
 

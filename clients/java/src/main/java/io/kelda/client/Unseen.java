@@ -82,12 +82,11 @@ final class Unseen {
 
   private synchronized List<KeldaException> peek(Predicate<Source> isWanted) {
     var errors = new ArrayList<KeldaException>();
-    tallies.forEach(
-        (kind, tally) -> {
-          if (isWanted.test(kind.source())) {
-            errors.add(KeldaException.wrap(kind.source().summary.apply(tally.count), tally.first));
-          }
-        });
+    tallies.forEach((kind, tally) -> {
+      if (isWanted.test(kind.source())) {
+        errors.add(KeldaException.wrap(kind.source().summary.apply(tally.count), tally.first));
+      }
+    });
     // Programs go on after an invalid record, so its error must not stand for any other.
     errors.sort(Comparator.comparing(error -> error.violation().isPresent()));
     return errors;

@@ -50,9 +50,8 @@ final class Worker extends Thread {
   /** Whether a callback has called {@code System.exit} on it, which never returns. */
   boolean isExiting() {
     return Arrays.stream(getStackTrace())
-        .anyMatch(
-            it ->
-                it.getClassName().equals("java.lang.Runtime") && it.getMethodName().equals("exit"));
+        .anyMatch(it ->
+            it.getClassName().equals("java.lang.Runtime") && it.getMethodName().equals("exit"));
   }
 
   /**

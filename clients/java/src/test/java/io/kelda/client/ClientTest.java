@@ -167,11 +167,10 @@ class ClientTest {
         var client = Client.builder(broker.address()).build()) {
       var told = new ArrayList<WatchClusterResponse>();
       var watching =
-          async(
-              () -> {
-                client.admin().watchCluster(it -> told.add(it) && !it.hasChange());
-                return told;
-              });
+          async(() -> {
+            client.admin().watchCluster(it -> told.add(it) && !it.hasChange());
+            return told;
+          });
       var first = broker.accept();
       first.send(state(true, "stale"));
       first.fail(status(Status.Code.UNAVAILABLE, "NOT_READY"));

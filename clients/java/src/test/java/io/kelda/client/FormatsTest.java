@@ -36,11 +36,9 @@ class FormatsTest {
             -985981536,
             "abc",
             479470107);
-    hashes.forEach(
-        (key, hash) ->
-            assertEquals(
-                (hash & Integer.MAX_VALUE) % 9973,
-                Partitioner.partition(key.getBytes(UTF_8), 9973)));
+    hashes.forEach((key, hash) ->
+        assertEquals(
+            (hash & Integer.MAX_VALUE) % 9973, Partitioner.partition(key.getBytes(UTF_8), 9973)));
   }
 
   @Test

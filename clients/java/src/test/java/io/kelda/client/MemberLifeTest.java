@@ -129,11 +129,10 @@ class MemberLifeTest {
   void aHandlerThatFailsDuringAStopReleasesItsRecord() throws Exception {
     var member = new CompletableFuture<Member>();
     member.complete(
-        builder.start(
-            record -> {
-              member.get().stop();
-              throw new IOException();
-            }));
+        builder.start(record -> {
+          member.get().stop();
+          throw new IOException();
+        }));
     var stream = join(1);
     SettleAction action = settlement(stream).getAction();
     fence(member.get(), stream);
@@ -144,10 +143,9 @@ class MemberLifeTest {
   void gapsFailuresAndTheEndAreLoggedWithoutAProvider() throws Exception {
     try (var stderr = new Stderr()) {
       Member member =
-          builder.start(
-              record -> {
-                throw new IOException("no stock");
-              });
+          builder.start(record -> {
+            throw new IOException("no stock");
+          });
       var stream = join(1);
       assertEquals(SettleAction.SETTLE_ACTION_NACK, settlement(stream).getAction());
       var gap = SubscribeResponse.newBuilder();
@@ -179,11 +177,10 @@ class MemberLifeTest {
         builder
             .processingTimeout(Duration.ofSeconds(1))
             .sessionTimeout(Duration.ofHours(1))
-            .startWithContext(
-                (record, context) -> {
-                  context.awaitStop(Duration.ofHours(1));
-                  throw new IOException();
-                });
+            .startWithContext((record, context) -> {
+              context.awaitStop(Duration.ofHours(1));
+              throw new IOException();
+            });
     var stream = join(1);
     SettleAction action = settlement(stream).getAction();
     fence(member, stream);
@@ -197,12 +194,11 @@ class MemberLifeTest {
     Member member =
         builder
             .sessionTimeout(Duration.ofSeconds(1))
-            .startWithContext(
-                (record, context) -> {
-                  calls.add("handle");
-                  context.stopRequested().get();
-                  throw new IOException();
-                });
+            .startWithContext((record, context) -> {
+              calls.add("handle");
+              context.stopRequested().get();
+              throw new IOException();
+            });
     var stream = broker.accept();
     var event = SubscribeResponse.newBuilder();
     event

@@ -196,10 +196,9 @@ class MemberTest {
       Member member =
           client
               .member("g", "t")
-              .onGap(
-                  gap -> {
-                    throw error;
-                  })
+              .onGap(gap -> {
+                throw error;
+              })
               .start(record -> {});
       var stream = broker.accept();
       deliver(stream, 0);
@@ -233,10 +232,9 @@ class MemberTest {
       var hook =
           member
               .ended()
-              .handle(
-                  (none, error) ->
-                      CompletableFuture.runAsync(member::close, task -> new Thread(task).start())
-                          .join());
+              .handle((none, error) ->
+                  CompletableFuture.runAsync(member::close, task -> new Thread(task).start())
+                      .join());
       broker.accept().fail(FENCED);
       hook.join();
     }

@@ -222,12 +222,11 @@ class ProducerTest {
     for (var it : List.of(a, b)) {
       it.producer
           .send(RECORD)
-          .thenRun(
-              () -> {
-                bothRun.arriveAndAwaitAdvance();
-                (it == a ? b : a).producer.send(RECORD);
-                sent.countDown();
-              });
+          .thenRun(() -> {
+            bothRun.arriveAndAwaitAdvance();
+            (it == a ? b : a).producer.send(RECORD);
+            sent.countDown();
+          });
     }
     a.acknowledge(a.take());
     b.acknowledge(b.take());
@@ -242,12 +241,11 @@ class ProducerTest {
     var last =
         it.producer
             .send(RECORD)
-            .thenApply(
-                receipt -> {
-                  var result = it.producer.send(RECORD);
-                  it.producer.close();
-                  return result;
-                });
+            .thenApply(receipt -> {
+              var result = it.producer.send(RECORD);
+              it.producer.close();
+              return result;
+            });
     it.acknowledge(it.take());
     it.acknowledge(it.take());
     assertEquals(new Receipt(0, 0), last.join().join());
@@ -260,11 +258,10 @@ class ProducerTest {
         open(client.producer("t").linger(Duration.ofHours(1)).deliveryTimeout(Duration.ofHours(2)));
     var results = List.of(it.producer.send(RECORD), it.producer.send(RECORD));
     var flushed =
-        async(
-            () -> {
-              it.producer.flush();
-              return results.stream().map(result -> result.getNow(null)).toList();
-            });
+        async(() -> {
+          it.producer.flush();
+          return results.stream().map(result -> result.getNow(null)).toList();
+        });
     it.acknowledge(it.take());
     assertEquals(List.of(new Receipt(0, 0), new Receipt(0, 1)), flushed.join());
   }
@@ -283,11 +280,10 @@ class ProducerTest {
     var hasWaited =
         a.producer
             .send(RECORD)
-            .thenApply(
-                receipt -> {
-                  b.producer.send(RECORD);
-                  return first.isDone();
-                });
+            .thenApply(receipt -> {
+              b.producer.send(RECORD);
+              return first.isDone();
+            });
     a.acknowledge(a.take());
     // Only the full buffer ends this linger.
     b.acknowledge(b.take());
@@ -401,11 +397,10 @@ class ProducerTest {
       var b = client.producer("b").linger(hour).deliveryTimeout(hour).open();
       IntStream.range(0, 3).forEach(i -> a.send(RECORD));
       b.send(RECORD)
-          .thenRun(
-              () -> {
-                b.send(RECORD);
-                System.exit(7);
-              });
+          .thenRun(() -> {
+            b.send(RECORD);
+            System.exit(7);
+          });
       b.flush();
     }
   }

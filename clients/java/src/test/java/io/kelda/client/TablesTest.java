@@ -55,11 +55,10 @@ class TablesTest {
       broker.accept().send(started.build());
       try (Table table = opening.join()) {
         var synced =
-            async(
-                () -> {
-                  table.sync();
-                  return table.isCurrent();
-                });
+            async(() -> {
+              table.sync();
+              return table.isCurrent();
+            });
         var asked = ends.accept();
         asked.send(ListOffsetsResponse.newBuilder().setTopicId(7).build());
         asked.finish();
