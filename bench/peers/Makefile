@@ -17,7 +17,7 @@ go-nats python-nats: target/nats-server
 
 target/kafka/installed: java/pom.xml
 	rm -rf $(@D)
-	mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -f $< -DoutputDirectory=$(abspath $(@D))
+	mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -f $< -DoutputDirectory=$(abspath $(@D))
 	touch $@
 
 target/nats-server:
@@ -50,10 +50,10 @@ java-kelda:
 	mkdir -p target/kelda
 	cp $(CLIENTS)/java/build/kelda-client.jar $(CLIENTS)/java/target/lib/*.jar target/kelda/
 	rm -f target/kelda/opentelemetry-* target/kelda/lz4-* target/kelda/zstd-*
-	javac -proc:none -cp 'target/kelda/*' -d target/$@ java/WithKelda.java java/Load.java
+	javac --release 25 -proc:none -cp 'target/kelda/*' -d target/$@ java/WithKelda.java java/Load.java
 
 java-kafka:
-	javac -proc:none -cp 'target/kafka/*' -d target/$@ java/WithKafka.java java/Load.java
+	javac --release 25 -proc:none -cp 'target/kafka/*' -d target/$@ java/WithKafka.java java/Load.java
 
 python-kelda python-kafka python-nats: python-%: target/python-%/installed
 

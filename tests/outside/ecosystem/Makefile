@@ -1,5 +1,5 @@
 # Installs and builds the outside programs into target/. Each suite asks for the ones that it runs.
-JAVAC := javac -J-XX:TieredStopAtLevel=1 -Xlint:all,-path,-classfile -Werror -proc:none -d target/classes
+JAVAC := javac -J-XX:TieredStopAtLevel=1 --release 25 -Xlint:all,-path,-classfile -Werror -proc:none -d target/classes
 JARS := kafka old connect debezium
 
 .PHONY: $(JARS) java streams python node go
@@ -16,7 +16,7 @@ go:
 $(JARS:%=target/%/installed): target/%/installed: java/pom.xml
 	rm -rf $(@D)
 	MAVEN_OPTS="$$MAVEN_OPTS -XX:TieredStopAtLevel=1" mvn -q -B -f $< -P $* -DoutputDirectory=$(abspath $(@D)) \
-		org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies
+		org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
 	touch $@
 
 # The same class runs with both versions of the client.
