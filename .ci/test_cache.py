@@ -14,11 +14,11 @@ ROOT = Path(__file__).resolve().parent.parent
 class Cache(unittest.TestCase):
     def setUp(self):
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
-        for folder in (".ci", "tools", "target/debug/deps"):
+        for folder in (".ci", "tools", "target/debug/build/bytes/1/out"):
             (self.root / folder).mkdir(parents=True)
         for script in (".ci/cache", "tools/copy-dependencies"):
             shutil.copy(ROOT / script, self.root / script)
-        self.library = self.root / "target/debug/deps/libbytes.rlib"
+        self.library = self.root / "target/debug/build/bytes/1/out/libbytes.rlib"
         self.library.write_bytes(bytes(100_000))
         self.shell("git init && printf 'target\\n/cache\\nclone' >.gitignore")
 

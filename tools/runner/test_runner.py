@@ -82,7 +82,7 @@ def units(*arguments):
         command = ["cargo", *arguments, "--locked", "--profile=local", f"--target-dir={target}"]
         env = os.environ | {"RUSTC_WRAPPER": str(wrapper)}
         subprocess.run(command, cwd=discovery.ROOT, env=env, capture_output=True, check=False)
-        return set(os.listdir(Path(target, "local/.fingerprint")))
+        return {f"{it.parent.name}-{it.name}" for it in Path(target).glob("local/build/*/*")}
 
 
 def features(*packages):

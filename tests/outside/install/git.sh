@@ -18,7 +18,7 @@ touch "$work/started"
 clean_up() {
     # Cargo assumes that the sources in its home never change, so the next run would take these builds for fresh ones.
     [[ -z ${CARGO_BUILD_BUILD_DIR:-} ]] ||
-        find "$CARGO_BUILD_BUILD_DIR/debug/.fingerprint" -maxdepth 1 -name 'kelda*' -newer "$work/started" -exec rm -rf {} +
+        find "$CARGO_BUILD_BUILD_DIR"/debug/build/kelda* -maxdepth 2 -name fingerprint -newer "$work/started" -exec rm -rf {} +
     rm -rf "$work" "${CARGO_HOME:-$HOME/.cargo}"/git/{db,checkouts}/"$name"-*
 }
 trap clean_up EXIT

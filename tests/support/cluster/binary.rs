@@ -56,7 +56,8 @@ impl Build {
 
 fn built(name: &str, advice: &str) -> PathBuf {
     let tests = env::current_exe().expect("this binary");
-    let directory = tests.ancestors().nth(2).expect("target/debug/deps/test");
+    let directory = tests.ancestors().nth(5);
+    let directory = directory.expect("target/debug/build/PACKAGE/HASH/out/TEST");
     let binary = directory.join(name);
     match newer_source(&binary) {
         Ok(None) => binary,
