@@ -43,6 +43,7 @@ mod writers;
 #[cfg(test)]
 mod tests;
 
+pub use backend::RedbFile;
 pub use directory::{Directory, File, RandomAccess};
 pub use error::{Damage, Error, OpenError, RECOVERY};
 pub use findings::{Finding, Problem};

@@ -48,7 +48,7 @@ mod world;
 
 use std::process::ExitCode;
 
-use kelda_storage::{Directory, File};
+use kelda_storage::{Directory, File, RandomAccess};
 
 use options::{Command, Options};
 

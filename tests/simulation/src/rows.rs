@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use kelda_storage::RedbFile;
 use kelda_storage::{Hooks, Mistake, Storage};
 use kelda_types::{NodeId, RaftGroupId};
 
@@ -142,7 +143,7 @@ fn definition(table: &str) -> TableDefinition<'_, &'static [u8], &'static [u8]> 
 
 /// The rows of a table of a file whose keys begin with `prefix`.
 fn rows(disk: &Disk, file: &str, table: &str, prefix: &[u8]) -> Vec<Row> {
-    let database = Builder::new().open_read_only_with_backend(disk.file(file));
+    let database = Builder::new().open_read_only_with_backend(RedbFile(disk.file(file)));
     let database = database.expect(WELL);
     let transaction = database.begin_read().expect(WELL);
     let table = transaction.open_table(definition(table)).expect(WELL);
@@ -210,7 +211,7 @@ fn flip(disk: &Disk, table: &str, place: &[u8], random: &mut Random) -> Option<S
     let mut row = found.swap_remove(random.below(count as u64) as usize);
     let bit = random.below(row.value.len() as u64 * 8) as usize;
     row.value[bit / 8] ^= 1 << (bit % 8);
-    let database = Builder::new().create_with_backend(disk.file(&row.file));
+    let database = Builder::new().create_with_backend(RedbFile(disk.file(&row.file)));
     let database = database.expect(WELL);
     let transaction = database.begin_write().expect(WELL);
     {

@@ -31,8 +31,7 @@ pub(super) use engine::{
 pub(super) use extents::check_extents;
 pub(super) use label::storage_of;
 pub(super) use leaves::Leaves;
-#[cfg(test)]
-pub(super) use redb::RedbFile;
+pub use redb::RedbFile;
 pub(super) use redb::{guarded, take_sync_time};
 pub(super) use single_file::SingleFile;
 pub(super) use transaction::Transaction;

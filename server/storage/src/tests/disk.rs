@@ -15,8 +15,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::{Directory, File};
-use crate::directory::RandomAccess;
+use super::{Directory, File, RandomAccess};
 
 const SECTOR: usize = 512;
 const PAGE: u64 = 4096;

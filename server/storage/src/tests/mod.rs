@@ -20,4 +20,4 @@ mod volumes_damaged;
 mod wal;
 mod writers;
 
-use super::{Directory, File};
+use super::{Directory, File, RandomAccess};

@@ -98,7 +98,7 @@ pub(super) fn change_rows(
     change: impl FnOnce(&mut Rows<'_>),
 ) {
     let database = redb::Builder::new()
-        .create_with_backend(crate::backend::RedbFile(disk.file(file)))
+        .create_with_backend(crate::RedbFile(disk.file(file)))
         .unwrap();
     let transaction = database.begin_write().unwrap();
     change(

@@ -132,7 +132,7 @@ impl RandomAccess for DatabaseFile {
 
 /// A file as redb takes it.
 #[derive(Debug)]
-pub(crate) struct RedbFile<F>(pub(crate) F);
+pub struct RedbFile<F>(pub F);
 
 impl<F: RandomAccess> StorageBackend for RedbFile<F> {
     fn len(&self) -> Result<u64, BackendError> {

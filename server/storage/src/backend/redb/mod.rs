@@ -19,7 +19,8 @@ use crate::keys::Table;
 use crate::reserve::Reserve;
 use crate::{Config, Error};
 pub(super) use file::DatabaseFile;
-pub(crate) use file::{RedbFile, guarded, take_sync_time};
+pub use file::RedbFile;
+pub(crate) use file::{guarded, take_sync_time};
 pub(super) use transactions::{Changes, Snapshot};
 
 type Definition = TableDefinition<'static, &'static [u8], &'static [u8]>;
