@@ -40,9 +40,9 @@ def compaction(node: Node) -> AbstractContextManager[None]:
 @contextlib.contextmanager
 def backup(node: Node) -> Iterator[None]:
     flags = f"--topic=history --rate={BACKUP_MIB_PER_SECOND}MiB --context=none --server={node.server.address}"
-    with node.rig.directory() as target:
-        with throughout([node.rig.servers.binary, "backup", "create", target, *flags.split()]):
-            yield
+    binary = node.rig.servers.binary
+    with node.rig.directory() as target, throughout([binary, "backup", "create", target, *flags.split()]):
+        yield
 
 
 @contextlib.contextmanager

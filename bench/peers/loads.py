@@ -20,7 +20,7 @@ class Goal:
     bound: float
     system: str
     # The load that the system is measured with, if it is another.
-    load: "Load | None" = None
+    load: Load | None = None
 
 
 @dataclass(frozen=True, eq=False)

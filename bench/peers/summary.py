@@ -28,7 +28,7 @@ def rows(runs: Runs) -> Iterator[dict[str, Any]]:
             if own and other:
                 unit = "x 8 partitions" if goal.system == "kelda" else f"x {SYSTEMS[goal.system]}"
                 bound = {"at_most" if is_time else "at_least": goal.bound}
-                yield measure(f"{row}: ratio", unit, map(operator.truediv, own, other), **bound)
+                yield measure(f"{row}: ratio", unit, map(operator.truediv, own, other, strict=True), **bound)
 
 
 def costs(runs: Runs) -> Iterator[dict[str, Any]]:

@@ -44,7 +44,7 @@ def beside(row: str, unit: str, runs: Runs, goal: float, figure: str = "rate") -
     """A figure of Kelda and one other side, and their ratio in each round. The goal of a time is an upper bound."""
     yield from cells(row, unit, runs, figure)
     (other,) = runs.keys() - {"kelda"}
-    ratios = map(operator.truediv, *([it[figure] for it in runs[side]] for side in ("kelda", other)))
+    ratios = map(operator.truediv, *([it[figure] for it in runs[side]] for side in ("kelda", other)), strict=True)
     bound = {"at_most" if unit == "ms" else "at_least": goal}
     yield measure(f"{row}: ratio", f"x {COLUMNS[other]}", ratios, **bound)
 

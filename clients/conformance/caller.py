@@ -56,7 +56,7 @@ class Streams:
         self.driver, self.topic, self.count = driver, topic, 0
         self.carried_at, self.has_stalled = math.inf, False
 
-    async def open(self) -> "Streams":
+    async def open(self) -> Streams:
         self.producer = await self.driver.open("producer", self.topic, delivery_timeout_ms=ENDLESS_MS)
         self.reader = await self.driver.open("reader", self.topic, follow=True)
         self.members = [Member(self.driver, self.topic, mode) for mode in MODES]

@@ -35,7 +35,7 @@ class SecureCluster(Cluster):
         self.node_options = [f"--secrets={self.secrets}", "--auth-failures-per-minute=0"]
         self.client_options = [f"--ca-file={self.ca_file}", f"--token-file={self.secrets}/operator/admin.token"]
 
-    async def start(self) -> "SecureCluster":
+    async def start(self) -> SecureCluster:
         await make_secrets(self.kelda, self.secrets)
         await super().start()
         return self

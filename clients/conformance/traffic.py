@@ -29,7 +29,7 @@ def _greets(message: Message, name: str) -> bool:
     # In a unary call, the field of the hello may hold anything.
     try:
         return bool(fields(message[HELLO])[1] == name.encode())
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         return False
 
 

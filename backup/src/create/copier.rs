@@ -55,7 +55,7 @@ pub(super) async fn copy(
         has_base: false,
         setbacks: 0,
     };
-    let mut earlier = Some(earlier).filter(|_| !run.options.is_full);
+    let mut earlier = (!run.options.is_full).then_some(earlier);
     let segments = loop {
         match copier.copy_all(earlier).await {
             Ok(Some(segments)) => break segments,

@@ -111,7 +111,7 @@ async fn find(
         let manifest = store.manifest(id).await?;
         let fits = need.is_met(&manifest, until_ms);
         if manifest.start_time_ms >= until_ms {
-            after = Some(manifest).filter(|_| fits).or(after);
+            after = fits.then_some(manifest).or(after);
             continue;
         }
         if after.is_some() {

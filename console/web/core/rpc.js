@@ -146,7 +146,7 @@ function exactly(read) {
     if (size > MESSAGE_BYTES_MAX)
       throw new RpcError({ code: "unknown", message: "the answer is not a Connect stream" });
     const piece = new Uint8Array(size);
-    for (let filled = 0; filled < size; ) {
+    for (let filled = 0; filled < size;) {
       if (!rest?.length) rest = (await read()).value;
       if (!rest) throw new Error("the stream was cut off");
       const part = rest.subarray(0, size - filled);

@@ -22,7 +22,7 @@ export async function loadSession() {
 /**
  * Whether to offer something. This is a hint that errs towards yes: the node decides.
  * @param {"describe" | "produce" | "consume" | "create" | "manage" | "audit" | "backup" | "admin"} operation
- * @param {keyof KINDS} kind
+ * @param {keyof typeof KINDS} kind
  * @param {string} [name] Absent: any name.
  */
 export function may(operation, kind, name) {

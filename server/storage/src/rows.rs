@@ -71,11 +71,7 @@ pub(super) fn encode_id(id: EntryId) -> [u8; ID_BYTES] {
 
 /// Decodes an entry's id.
 pub(super) fn decode_id(body: &[u8]) -> Option<EntryId> {
-    let mut numbers = body.chunks_exact(8).map(|chunk| {
-        let mut number = [0; 8];
-        number.copy_from_slice(chunk);
-        u64::from_be_bytes(number)
-    });
+    let mut numbers = body.as_chunks().0.iter().map(|it| u64::from_be_bytes(*it));
     let (term, leader, index) = (numbers.next()?, numbers.next()?, numbers.next()?);
     (body.len() == ID_BYTES).then_some(EntryId {
         term,

@@ -73,7 +73,7 @@ async fn backups_under_transfers_restore_each_one_with_its_commit() {
     for writer in 0..WRITERS {
         let node = node.clone();
         writers.spawn(async move {
-            for offset in 0.. {
+            for offset in 0..i64::MAX {
                 let commits = async || transact(&node, transfer(writer, offset)).await.ok();
                 eventually("a transfer commits", commits).await;
             }

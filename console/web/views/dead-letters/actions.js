@@ -88,7 +88,7 @@ function sendDialog(scope, verb) {
       const { topic, rate } = read(values);
       const request = { ...selection(scope), endOffset, recordsPerSecond: Number(rate ?? 0) };
       // A step is never cut off, so that the count is right after a cancel, too.
-      for (let count = 0n; ; ) {
+      for (let count = 0n; ;) {
         /** @type {v1.RetryDeadLettersResponseJson & v1.RedriveDeadLettersResponseJson} */
         const step = isRetry
           ? await call("GroupService/RetryDeadLetters", request)

@@ -65,7 +65,7 @@ async function readSet(file) {
     start === "31,139" ? file.stream().pipeThrough(new DecompressionStream("gzip")) : file.stream();
   const reader = stream.getReader();
   const chunks = [];
-  for (let size = 0; ; ) {
+  for (let size = 0; ;) {
     const { value } = await reader.read().catch(() => Promise.reject(new Error(NO_SET)));
     if (!value) break;
     chunks.push(value);

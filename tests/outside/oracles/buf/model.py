@@ -16,7 +16,7 @@ class Member:
     name: str
     number: int
     # A scalar, "group", "nested" (a group's twin as a plain message), or a type.
-    kind: "str | Type" = "int32"
+    kind: str | Type = "int32"
     # "", "optional", "required", "repeated", "map" or "oneof NAME".
     label: str = ""
     key: str = "string"
@@ -30,7 +30,7 @@ class Type:
     name: str
     file: str
     is_enum: bool = False
-    parent: "Type | None" = None
+    parent: Type | None = None
     members: list[Member] = field(default_factory=list)
     extensions: list[Member] = field(default_factory=list)
     reserved_numbers: set[int] = field(default_factory=set)

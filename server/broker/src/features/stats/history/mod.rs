@@ -200,10 +200,10 @@ fn to_wire<const N: usize>(past: &Past<N>) -> MeasuredSeries {
 }
 
 fn from_wire<const N: usize>(series: &MeasuredSeries) -> Past<N> {
-    let rows = series.counts.chunks_exact(N).take(STEPS);
+    let rows = series.counts.as_chunks().0.iter().take(STEPS);
     Past {
         known: series.known_steps as usize,
-        rows: rows.filter_map(|it| it.try_into().ok()).collect(),
+        rows: rows.copied().collect(),
     }
 }
 
