@@ -27,27 +27,23 @@ IDLE = ("--idle-seconds",)
 BY_COLON = r"^(?P<row>.+?): (?P<column>.+) \["
 
 PEER_BOUNDS = {
-    "1": "each record is a Raft entry, with three turns of openraft's core and six rows. The Raft threads take 38 % of "
-    "the node's CPU time, checkpoints 28 % and the writer 20 % (`perf`). A Raft library that steps many groups in "
-    "one task, and volumes in the order of arrival, would lift it.",
-    "2": "the CPU, of which the Go client takes nearly as much as the node. A record costs each side a read and a "
-    "write, and passes five goroutines. Only a protocol without HTTP/2 would lift it.",
-    "3": "a delivery waits for two syncs in a row, of the record and of its lease. Leases in the log of their records "
-    "would make that one ([ADR 0049](../docs/internals/adr/0049-leases-are-made-just-before-a-write.md)).",
-    "4": "a checkpoint begins twice a second and syncs three files, beside the commits ("
-    "[ADR 0048](../docs/internals/adr/0048-checkpoints-run-beside-the-commits.md)). Records that stay in the file "
-    "that they were first written to would need none. The p50 has the bound of row 9.",
+    "1": "none is known. Each record is a Raft entry, with three turns of openraft's core and six rows. openraft takes "
+    "a quarter of the node's instructions, and Kelda's own code three fifths (`make counts`).",
+    "2": "none is known. A record costs each side a read and a write, and passes five goroutines. HTTP/2 takes a fifth "
+    "of the node's instructions, and Kelda's own code two thirds (`make counts`).",
+    "3": "a delivery waits for two syncs in a row, of the record and of its lease. A build that delivered before the "
+    "second was faster, but could lose the count of attempts "
+    "([ADR 0049](../docs/internals/adr/0049-leases-are-made-just-before-a-write.md)).",
+    "4": "as for row 9. Checkpoints without their syncs do not lower the p50.",
     "5": "the CPU, of which the Go client takes as much as the node. The node's "
     "largest costs are copies, the map of unsettled records, and their rows (`perf`).",
-    "6": "the workers take turns in two groups, so a sync serves fewer than four records, and the gRPC threads take "
-    "60 % of the node's CPU time, with no hot spot (`perf`). Delivery before the commit of a lease would lift it, "
-    "but could lose the count of attempts.",
+    "6": "none is known. Each record waits for the commit of its lease, which only the few workers can share.",
     "7": "the node zeroes each byte once, verifies it once, and copies it at least three times: from the page cache, "
     "from redb's page, and to the socket. That takes 45 % of its CPU time (`perf`). Kafka uses `sendfile`. Batches in "
     "plain files would spare the zeroing and one copy.",
     "8": "the writer fills the page cache and then syncs, in turn.",
-    "9": "one sync, and the instructions of the node and the Go client, which [`make counts`](README.md#counts) shows "
-    "for the node. With connection, Raft and commit on one thread, a record is no faster.",
+    "9": "none is known. A record takes one sync, and the instructions of the Go client and of the node "
+    "([`make counts`](README.md#counts)). With connection, Raft and commit on one thread, it is no faster.",
 }
 
 COMPARISONS = (
@@ -71,9 +67,9 @@ COMPARISONS = (
         "1,000 records/s, with a pass at its default pace. A start follows `kill -9`, with a warm page cache. Resident "
         "memory is the node's anonymous memory above that of an empty node. [README.md](README.md#tables) has the "
         "method.",
-        "acks share the writer, its checkpoints and the disk with the copy that a pass writes. With "
-        "`--compaction-bytes-per-second 12MiB`, their p99 is about twice that without a pass. The hashes of ten "
-        "million keys exceed the default `--compaction-bytes`, so that pass marks in more than one round.",
+        "acks share the disk with the copy that a pass writes; [interference](#interference) has their p99 at today's "
+        "default pace. The hashes of ten million keys exceed the default `--compaction-bytes`, so that pass marks in "
+        "more than one round.",
         also=".",
         systems=("Kelda", "NATS", "Kafka", "earlier build"),
         row_bounds={
@@ -113,6 +109,7 @@ COMPARISONS = (
         "nodes on the same disk and cores. [README.md](README.md#interference) has the method.",
         also=".",
         systems=("Kelda", "second cluster", "Kafka", "Redis"),
+        row_bounds={"3": PEER_BOUNDS["3"]},
     ),
     Case(
         "tiering",
