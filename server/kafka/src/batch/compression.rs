@@ -81,7 +81,7 @@ impl Compression {
         let outcome = match self {
             Self::None if input.len() <= limit => return Ok(input),
             Self::None => Err(Failure::TooLarge),
-            Self::Gzip => decompress_gzip(input, limit, output).map(|()| output.len()),
+            Self::Gzip => decompress_gzip(input, limit, output),
             Self::Snappy => decompress_snappy(input, limit, output).map(|()| output.len()),
             Self::Lz4 => lz4::decompress(input, limit, output),
             Self::Zstd => decompress_zstd(input, limit, output).map(|()| output.len()),
@@ -100,11 +100,21 @@ fn compress_gzip(content: &[u8]) -> io::Result<Vec<u8>> {
     encoder.finish()
 }
 
-fn decompress_gzip(input: &[u8], limit: usize, output: &mut Vec<u8>) -> Result<(), Failure> {
-    let one_too_many = (limit as u64).saturating_add(1);
-    let mut decoder = flate2::bufread::MultiGzDecoder::new(input).take(one_too_many);
-    decoder.read_to_end(output).map_err(|_| Failure::Damaged)?;
-    Ok(())
+/// Returns the size of the content, or one more than the limit. `read_to_end` would take more memory than a small limit allows.
+fn decompress_gzip(input: &[u8], limit: usize, output: &mut Vec<u8>) -> Result<usize, Failure> {
+    let (mut decoder, mut size) = (flate2::bufread::MultiGzDecoder::new(input), 0);
+    while size <= limit {
+        if size == output.len() {
+            let room = input.len().saturating_mul(GROWTH).max(2 * size + 1);
+            output.resize(room.min(limit.saturating_add(1)), 0);
+        }
+        match decoder.read(&mut output[size..]) {
+            Ok(0) => break,
+            Ok(read) => size += read,
+            Err(_) => return Err(Failure::Damaged),
+        }
+    }
+    Ok(size)
 }
 
 fn compress_snappy(content: &[u8]) -> io::Result<Vec<u8>> {
