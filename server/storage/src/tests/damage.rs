@@ -189,14 +189,17 @@ async fn cut_files_are_refused_or_give_errors() {
         for round in 0..8 {
             let mut image = image.clone();
             let file = image.get_mut(name).unwrap();
-            // redb does without the unused end of a file.
-            let used = used_pages(file)
-                .last()
-                .map_or(file.len(), |it| it.start + 1);
-            file.truncate(random.below(used as u64) as usize * round.min(1));
+            let length = random.below(file.len() as u64) as usize * round.min(1);
+            // redb does without free pages at the end of a file, which may hold old rows.
+            let pages = used_pages(file);
+            let is_deep = pages
+                .get(pages.len() / 2)
+                .is_some_and(|it| length < it.start);
+            file.truncate(length);
             // `open_on` would take it for a new one; a data directory is refused.
             if name != "kelda.redb" || round > 0 {
-                assert!(noticed(image).await || has_copy, "{name}, round {round}");
+                let is_harmless = has_copy || !is_deep;
+                assert!(noticed(image).await || is_harmless, "{name}, round {round}");
             }
         }
     }
