@@ -49,7 +49,7 @@ async def batching_under_load(case: Case) -> None:
     driver = await case.driver(proxy.addresses)
     producer = await driver.open("producer", topic, delivery_timeout_ms=2 * PATIENCE_MS)
     # Each record has its own request, and the first stays in flight.
-    records = [record(f"record {text}.") for text in numbered(0, 30)]
+    records = [record(f"record {text}.") for text in numbered(0, 100)]
     requests = await lose_ack(case, proxy, driver, producer, records, 0)
     proxy.cut()
     proxy.restore()
@@ -57,4 +57,5 @@ async def batching_under_load(case: Case) -> None:
         await request.acks()
     same("the log", values(await case.cluster.consume(topic)), values(records))
     batches = len({it.get(SEQUENCE, 0) for it in sent(proxy, topic, APPEND)})
-    require(batches <= 5, f"{len(records)} records went in {batches} batches, although the first was in flight")
+    # 16 records may go alone, and the others share a batch.
+    require(batches <= 17, f"{len(records)} records went in {batches} batches, although the first was in flight")
