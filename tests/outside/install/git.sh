@@ -46,7 +46,7 @@ export RUSTUP_TOOLCHAIN PATH=$work/root/bin:$PATH
 ok "cargo install compiles $(grep -c Compiling "$work/cargo.log") crates"
 
 # Cargo reads every Cargo.toml of the repository, and warns of a broken one and of two packages with one name.
-expect "it has no warning about the repository" "" "$(grep '^warning' "$work/cargo.log" | grep -v yanked)"
+expect "it has no warning about the repository" "" "$(grep '^warning' "$work/cargo.log" | grep -Ev 'yanked|toolchain implicitly')"
 expect "it installs one program" kelda "$(ls "$work/root/bin")"
 expect "--version names the commit" "kelda $(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) ($(head_of "$work/$name"))" "$(kelda --version)"
 quick_start "$PWD/tools/with-broker" kelda
