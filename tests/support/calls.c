@@ -2,7 +2,8 @@
 // the file UNREADABLE_FILE fail that touch one of the bytes whose places are in UNREADABLE, separated by commas. Lets
 // syncs last as long as the file STALLED exists. Kills the process after so many syncs and renames as KILLED_AFTER says.
 // Saves in the directory UNDO the blocks that were overwritten since the last sync of their file: see power.rs.
-// Delays writes to the write-ahead log by a millisecond for each byte of the file SLOW.
+// Delays writes to the write-ahead log by a millisecond for each byte of the file SLOW. Lets one sync fail if the file FAILING
+// exists, and deletes that: Linux too reports such an error once.
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -95,6 +96,10 @@ ssize_t pwrite64(int file, const void *bytes, size_t length, off64_t at) {
 
 static int sync_by(const char *name, int file) {
     int (*real)(int) = (int (*)(int))dlsym(RTLD_NEXT, name);
+    if (getenv("FAILING") && unlink(getenv("FAILING")) == 0) {
+        errno = EIO;
+        return -1;
+    }
     int log = getenv("UNDO") ? lock_undo_log(file) : -1;
     int result = real(file);
     if (log >= 0) {

@@ -33,6 +33,7 @@ impl Power {
             ("LD_PRELOAD".to_owned(), self.library.clone()),
             ("UNDO".to_owned(), logs.display().to_string()),
             ("SLOW".to_owned(), format!("{}.slow", logs.display())),
+            ("FAILING".to_owned(), format!("{}.failing", logs.display())),
         ]
     }
 
@@ -51,18 +52,28 @@ impl Power {
         for node in &mut *nodes {
             node.signal(rustix::process::Signal::STOP);
         }
-        let mut lost = 0;
-        for node in nodes {
-            node.kill();
-            let logs = self.directory.path().join(&node.options.name);
-            for log in fs::read_dir(logs).expect("listed") {
-                let log = log.expect("listed");
-                let file = node.directory().join(log.file_name());
-                if file.is_file() {
-                    lost += undo(&log.path(), &file).expect("undone");
-                }
-                fs::remove_file(log.path()).expect("deleted");
+        nodes.iter_mut().for_each(Node::kill);
+        nodes.iter().map(|it| self.undo_writes(it)).sum()
+    }
+
+    /// Lets the next sync of a node fail, and waits until the node has stopped for it. Returns as [`Power::cut`].
+    pub async fn fail_sync(&self, node: &mut Node) -> usize {
+        let name = format!("{}.failing", node.options.name);
+        fs::write(self.directory.path().join(name), []).expect("it is ours");
+        let status = node.ended().await;
+        assert!(!status.success(), "a failed sync is no stop in order");
+        self.undo_writes(node)
+    }
+
+    fn undo_writes(&self, node: &Node) -> usize {
+        let (logs, mut lost) = (self.directory.path().join(&node.options.name), 0);
+        for log in fs::read_dir(logs).expect("listed") {
+            let log = log.expect("listed");
+            let file = node.directory().join(log.file_name());
+            if file.is_file() {
+                lost += undo(&log.path(), &file).expect("undone");
             }
+            fs::remove_file(log.path()).expect("deleted");
         }
         lost
     }

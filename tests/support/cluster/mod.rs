@@ -169,6 +169,12 @@ impl Cluster {
         power.cut(&mut self.nodes[places])
     }
 
+    /// See [`Power::fail_sync`].
+    pub(crate) async fn fail_sync(&mut self, at: usize) -> usize {
+        let power = self.power.as_ref().expect("it was given");
+        power.fail_sync(&mut self.nodes[at]).await
+    }
+
     /// Ends all cuts and pauses, starts all nodes, and waits until they serve.
     pub(crate) async fn heal(&mut self) {
         self.network.iter_mut().for_each(Network::heal);

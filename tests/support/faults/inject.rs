@@ -39,6 +39,11 @@ impl Stage<'_> {
                 // Stopping the nodes takes long enough for a probe to get through.
                 self.mark();
             }
+            Kind::FailSync => {
+                let undone = self.cluster.fail_sync(at).await as u64;
+                self.outcome.sample("undone_writes", &[undone]);
+                self.mark();
+            }
             Kind::Restart => self.cluster[at].stop().await,
             Kind::Freeze => self.cluster[at].pause(),
             Kind::Cut | Kind::Mute | Kind::Deafen => return self.cut(hit).await,

@@ -44,6 +44,7 @@ pub enum Kind {
     Kill,
     Lose,
     CutPower,
+    FailSync,
     Restart,
     Freeze,
     Cut,

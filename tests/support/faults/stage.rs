@@ -55,7 +55,8 @@ impl Plan {
         if self.has(|it| it == Kind::JumpClock) {
             cluster.give_clocks(self.nodes)?;
         }
-        if self.has(|it| it == Kind::CutPower) || self.workloads.contains(&Load::Moves) {
+        let loses_writes = self.has(|it| matches!(it, Kind::CutPower | Kind::FailSync));
+        if loses_writes || self.workloads.contains(&Load::Moves) {
             cluster.give_power();
         }
         let stage = Stage {

@@ -78,6 +78,12 @@ async fn a_leader_whose_disk_cannot_read_its_log_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs LD_PRELOAD")]
+async fn a_leader_whose_sync_fails_stops_and_loses_nothing() {
+    survive("log", "fail-sync").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_clock_jumps_loses_nothing() {
     survive("log", "jump-clock").await;
 }
