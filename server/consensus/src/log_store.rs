@@ -335,7 +335,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         }
         // First, so that a read which misses these entries knows why.
         self.ends().purged = Some(upto);
-        self.store.purge(encode::entry_id(&upto), snapshot).await?;
+        // Raft takes no entries until this returns, so `Group::purge` waits for the disk instead.
+        let last = encode::entry_id(&upto);
+        self.store.start_purge(last, snapshot).await?;
         let mut ends = self.ends();
         ends.last = ends.last.max(Some(upto));
         Ok(())

@@ -75,7 +75,7 @@ impl StateMachine {
     }
 
     /// Replaces a partition's stored snapshot by an equivalent one, unless its retention point has moved meanwhile. The log must be
-    /// purged up to that point.
+    /// purged up to that point. It is not yet durable on return.
     pub(super) async fn replace_snapshot(
         &mut self,
         point: RetentionPoint,
@@ -90,7 +90,9 @@ impl StateMachine {
         let snapshot = encode::encode_snapshot(&meta, &point.machine);
         if partition.replace_point(point) {
             self.set_snapshot(snapshot.clone());
-            self.store.purge(encode::entry_id(&at), snapshot).await?;
+            self.store
+                .start_purge(encode::entry_id(&at), snapshot)
+                .await?;
         }
         Ok(())
     }

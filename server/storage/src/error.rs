@@ -181,7 +181,7 @@ impl Error {
     }
 
     /// Whether it is about what some group has stored, so that the others can write on.
-    pub(super) fn spares_others(&self) -> bool {
+    pub fn spares_others(&self) -> bool {
         self.is_corrupt() || matches!(self, Error::Unavailable(_))
     }
 

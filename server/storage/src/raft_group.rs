@@ -127,9 +127,43 @@ impl RaftGroupStore {
     /// If the log ends before `upto`, it continues behind it. The purge is durable on return and affects reads at once.
     /// Storage frees the disk space step by step.
     pub async fn purge(&self, upto: EntryId, snapshot: Bytes) -> Result<(), Error> {
-        let change = Change::Purge { upto, snapshot };
+        let change = Change::Purge {
+            upto,
+            snapshot,
+            is_deferred: false,
+        };
         self.change(change, move |tail| tail.purge(upto.index))
             .await
+    }
+
+    /// As [`RaftGroupStore::purge`] of entries that are applied. Neither the caller nor later writes wait until it is durable,
+    /// so a crash may keep those and bring the entries back.
+    pub async fn start_purge(&self, upto: EntryId, snapshot: Bytes) -> Result<(), Error> {
+        self.check()?;
+        if upto.index.0 >= self.group.with(|tail| tail.indexes().end) {
+            // It moves the end of the log, which later entries need.
+            return self.purge(upto, snapshot).boxed().await;
+        }
+        let change = Change::Purge {
+            upto,
+            snapshot,
+            is_deferred: true,
+        };
+        let submitted = self.submit(change, 0, None, |tail, _, sequence| {
+            tail.purge(upto.index);
+            tail.defer(sequence);
+            Ok(())
+        });
+        submitted.await
+    }
+
+    /// Waits until the purges that were started are durable. After one that has failed, the group takes no more writes.
+    pub async fn wait_for_purge(&self) -> Result<(), Error> {
+        if !self.group.with(|tail| tail.has_deferred()) {
+            return Ok(());
+        }
+        self.wait_until_durable().await?;
+        self.group.refusal().cloned().map_or(Ok(()), Err)
     }
 
     /// Takes over a snapshot of the state behind `upto`: what applying would have changed, and the purge of the log that it

@@ -177,6 +177,8 @@ pub(super) struct Tail {
     submitted: u64,
     /// Number of the operation that became durable last.
     durable: u64,
+    /// Number of the last deferred purge, until it is durable. Later operations may be so before it.
+    deferred: Option<u64>,
 }
 
 struct Held<T> {
@@ -291,8 +293,18 @@ impl Tail {
         self.deleted = true;
     }
 
-    /// Notes that everything up to operation `sequence` is on disk.
+    /// Notes that later operations may overtake this one.
+    pub(super) fn defer(&mut self, sequence: u64) {
+        self.deferred = Some(sequence);
+    }
+
+    pub(super) fn has_deferred(&self) -> bool {
+        self.deferred.is_some()
+    }
+
+    /// Notes that operation `sequence` is on disk, and all before it but deferred purges.
     pub(super) fn durable(&mut self, sequence: u64) {
+        self.deferred.take_if(|it| *it == sequence);
         self.durable = self.durable.max(sequence);
         self.trim_rows();
     }
@@ -304,7 +316,7 @@ impl Tail {
 
     /// Whether all its operations are on disk. After one that was refused it says no, until a later one is.
     pub(super) fn is_durable(&self) -> bool {
-        self.durable == self.submitted
+        self.durable == self.submitted && !self.has_deferred()
     }
 
     /// Drops durable entries, oldest first, until about `bytes` are free. Returns whether it could hold more of them.

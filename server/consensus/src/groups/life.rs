@@ -16,7 +16,7 @@ use kelda_types::{CATALOG_GROUP, NodeId, RaftGroupId};
 use openraft::{
     RaftMetrics, async_runtime::WatchReceiver, errors::Fatal, raft::TransferLeaderRequest,
 };
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::{Group, Groups, TypeConfig, home::Home, peers::Lane, quiet::absence::Absences, wire};
 
@@ -36,12 +36,15 @@ pub(crate) struct Life {
     pub(crate) changed: Notify,
     /// `None` for the catalog, which is never fenced.
     absences: Option<Arc<Absences>>,
+    /// See [`Home`].
+    ends: watch::Sender<u64>,
 }
 
 impl Life {
     pub(super) fn new(home: &Home, id: RaftGroupId) -> Arc<Self> {
         Arc::new(Self {
             absences: (id != CATALOG_GROUP).then(|| Arc::clone(&home.inbox.signs().absences)),
+            ends: home.ends.clone(),
             ..Self::default()
         })
     }
@@ -58,6 +61,12 @@ impl Life {
         self.stopped.store(true, Ordering::Release);
     }
 
+    /// Tells whoever looks after the groups of this node that this one is to be stopped.
+    pub(crate) fn end(&self) {
+        self.ended.store(true, Ordering::Release);
+        self.ends.send_modify(|ends| *ends += 1);
+    }
+
     pub(crate) fn has_ended(&self) -> bool {
         self.ended.load(Ordering::Acquire)
     }
@@ -67,8 +76,7 @@ impl Groups {
     /// Ends a replica at once if it has been through fewer forced recoveries than its partition.
     pub fn fence_if_outdated(&self, group: &Group, recoveries: u32) {
         if group.seat.recoveries < recoveries && !group.life.fenced.swap(true, Ordering::AcqRel) {
-            group.life.ended.store(true, Ordering::Release);
-            self.home.ends.send_modify(|ends| *ends += 1);
+            group.life.end();
         }
     }
 }

@@ -10,6 +10,7 @@ use kelda_proto::internal::v1::PartitionCommand;
 use kelda_storage::{self as storage, EntryHead, EntryKind, Search};
 use kelda_types::{LogIndex, Offset};
 use openraft::async_runtime::WatchReceiver;
+use tokio::time::timeout;
 
 use super::{
     Group, LogId, PartitionGroup, StoredMembership,
@@ -69,6 +70,8 @@ impl PartitionGroup {
             .note_purge(at.filter(|_| upto.is_some()), start_bytes);
         let is_done = self.shed_keys(&now, &mut purged.shedding).await?;
         self.machine().count_keys();
+        // For a new snapshot, and for the purge of an earlier call that was dropped.
+        self.group().wait_for_purge().await?;
         purged.done_at = is_done.then_some(now);
         Ok(upto.is_some())
     }
@@ -304,7 +307,16 @@ impl Group {
         )
         .await
         .map_err(io::Error::other)?;
-        Ok(())
+        self.wait_for_purge().await
+    }
+
+    /// Waits until the purges that Raft has begun are durable. A failure ends the group: Raft would notice it only at its next write.
+    async fn wait_for_purge(&self) -> Result<(), io::Error> {
+        let purged = timeout(PURGE_TIMEOUT, self.store.wait_for_purge()).await?;
+        if purged.as_ref().is_err_and(storage::Error::spares_others) {
+            self.life.end();
+        }
+        Ok(purged?)
     }
 }
 

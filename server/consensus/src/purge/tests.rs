@@ -12,7 +12,7 @@ use kelda_proto::internal::v1::{
 };
 use kelda_storage::{Config, Hooks, Part, Storage};
 use kelda_types::RaftGroupId;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, Notify, watch};
 
 use super::*;
 use crate::{Groups, peers::Peers, shedding::SLICE_ENTRIES};
@@ -49,7 +49,11 @@ fn rests(partition: &PartitionGroup) -> bool {
 }
 
 async fn partition() -> (Storage, PartitionGroup) {
-    let storage = Storage::open(Config::in_memory(), Hooks::default()).expect("opened");
+    partition_with(Hooks::default()).await
+}
+
+async fn partition_with(hooks: Hooks) -> (Storage, PartitionGroup) {
+    let storage = Storage::open(Config::in_memory(), hooks).expect("opened");
     let groups = Groups::new(storage.clone(), Peers::alone());
     let founders = [groups.node()];
     let opened = groups.open_partition(RaftGroupId(1), &founders).await;
@@ -66,6 +70,38 @@ async fn a_partition_without_records_is_purged_only_after_many_entries() {
         nothing().await;
     }
     assert!(partition.purge().await.expect("purged"));
+}
+
+#[tokio::test]
+async fn a_partition_takes_records_while_its_purge_waits_for_the_bulk_thread() {
+    let (gate, reached) = (Arc::new(Mutex::new(())), Arc::new(Notify::new()));
+    let (passage, arrival) = (Arc::clone(&gate), Arc::clone(&reached));
+    let hooks = Hooks {
+        on_commit: Arc::new(move |_| {
+            if std::thread::current().name() == Some("kelda-bulk") {
+                arrival.notify_one();
+                drop(passage.blocking_lock());
+            }
+        }),
+        ..Hooks::default()
+    };
+    let (_storage, partition) = partition_with(hooks).await;
+    append(&partition).await;
+    let log_start_offset = 1;
+    let trim = Kind::Trim(Trim { log_start_offset });
+    propose(&partition, trim, Vec::new()).await;
+    let stuck = gate.lock().await;
+    let mut purged = std::pin::pin!(partition.purge());
+    let beside = async {
+        reached.notified().await;
+        append(&partition).await;
+    };
+    tokio::select! {
+        early = &mut purged => panic!("the purge has ended before its commit: {early:?}"),
+        ended = timeout(PURGE_TIMEOUT / 2, beside) => ended.expect("no record waits for the purge"),
+    }
+    drop(stuck);
+    assert!(purged.await.expect("purged"));
 }
 
 async fn append_keys(partition: &PartitionGroup, append_time_ms: i64, keys: Range<u64>) {

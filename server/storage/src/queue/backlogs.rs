@@ -25,6 +25,8 @@ struct Backlog {
     served: u64,
     /// The small transactions up to this number may have earlier operations of the group.
     after: u64,
+    /// Whether all later operations of the group join it. Otherwise it has only deferred purges and flushes.
+    holds: bool,
 }
 
 impl Backlogs {
@@ -34,6 +36,10 @@ impl Backlogs {
 
     pub(super) fn has(&self, group: RaftGroupId) -> bool {
         self.groups.contains_key(&group)
+    }
+
+    pub(super) fn holds(&self, group: RaftGroupId) -> bool {
+        self.groups.get(&group).is_some_and(|it| it.holds)
     }
 
     /// Whether a backlog can be written once the small transactions up to this number are.
@@ -46,19 +52,34 @@ impl Backlogs {
         self.is_ready(u64::MAX)
     }
 
-    /// Appends to the backlog of a group. A new one waits for the small transactions up to the number `after`.
+    /// Appends to the backlog of a group, which from now on holds it. Its last small transaction is at most number `after`.
     pub(super) fn extend(
         &mut self,
         group: RaftGroupId,
         after: u64,
         operations: impl IntoIterator<Item = Operation>,
     ) {
+        let backlog = self.behind(group, after);
+        backlog.operations.extend(operations);
+        backlog.holds = true;
+    }
+
+    /// As [`Backlogs::extend`], but the group goes on with small transactions.
+    pub(super) fn defer(&mut self, group: RaftGroupId, after: u64, operation: Operation) {
+        self.behind(group, after).operations.push_back(operation);
+    }
+
+    fn behind(&mut self, group: RaftGroupId, after: u64) -> &mut Backlog {
         let backlog = self.groups.entry(group).or_insert(Backlog {
             operations: VecDeque::new(),
             served: self.served,
             after,
+            holds: false,
         });
-        backlog.operations.extend(operations);
+        if !backlog.holds {
+            backlog.after = after;
+        }
+        backlog
     }
 
     /// Moves operations into `batch`, up to a cost of about `cost_max`. The group that has been served least goes next.
@@ -94,10 +115,12 @@ impl Backlogs {
     pub(super) fn end_drained(&mut self) -> Vec<Operation> {
         let mut rest = Vec::new();
         self.groups.retain(|_, backlog| {
-            let has_bulk = backlog
-                .operations
-                .iter()
-                .any(|it| it.cuts() || it.is_heavy());
+            // A deferred purge is no reason to go on holding a group.
+            let is_bulk = |it: &Operation| match it.is_deferred() {
+                true => !backlog.holds,
+                false => it.cuts() || it.is_heavy(),
+            };
+            let has_bulk = backlog.operations.iter().any(is_bulk);
             if !has_bulk {
                 rest.extend(backlog.operations.drain(..));
             }
@@ -119,8 +142,10 @@ impl Backlog {
 }
 
 fn cost(operation: &Operation) -> usize {
-    let Some((_, Change::Append(entries))) = &operation.change else {
-        return operation.bytes * LOGGED_BYTE_COST;
+    let entries = match &operation.change {
+        Some((_, Change::Append(entries))) => entries,
+        Some((_, Change::Purge { snapshot, .. })) => return snapshot.len() * LOGGED_BYTE_COST,
+        _ => return operation.bytes * LOGGED_BYTE_COST,
     };
     let costs = entries.iter().map(|entry| match weight(entry) {
         small @ ..=PAGE_BYTES => small * LOGGED_BYTE_COST,

@@ -1,7 +1,8 @@
 //! The queue into the two threads of a writer, bounded by operations and by bytes. It keeps the order within each Raft group.
 //!
 //! Small operations wait in one line. Large entries, and whatever deletes from a log, begin a *backlog* of their group, which also
-//! takes its other operations until that bulk is durable. So only that group waits for it.
+//! takes its other operations until that bulk is durable. So only that group waits for it. The exception is a *deferred*
+//! purge: it passes through the line, and then joins a backlog that later small changes overtake.
 //!
 //! Not a channel, because the writer needs two things that channels lack: to take everything that waits at once, and
 //! to sleep on while only *lazy* operations wait, until an urgent one comes or the oldest lazy one has waited
@@ -55,6 +56,8 @@ pub(super) enum Change {
     Purge {
         upto: EntryId,
         snapshot: Bytes,
+        /// Later appends, votes and applied state may be written first, since they concern none of its entries.
+        is_deferred: bool,
     },
     Apply(Applied),
     /// [`Change::Apply`] and [`Change::Purge`] at once.
@@ -84,7 +87,7 @@ pub(super) struct Operation {
     pub(super) change: Option<(Arc<RaftGroup>, Change)>,
     /// Position among the operations of its group.
     pub(super) sequence: u64,
-    /// Bytes to write, about.
+    /// Bytes to write, about. The snapshot of a deferred purge does not count: Raft keeps it anyway, and must not wait for room.
     pub(super) bytes: usize,
     /// The writer calls this when the operation is durable.
     pub(super) done: Option<Done>,
@@ -102,6 +105,10 @@ impl Operation {
         let keeps =
             |it: &Change| matches!(it, Change::Append(_) | Change::Vote(_) | Change::Apply(_));
         self.change.as_ref().is_some_and(|(_, it)| !keeps(it))
+    }
+
+    fn is_deferred(&self) -> bool {
+        matches!(self.change, Some((_, Change::Purge { is_deferred, .. })) if is_deferred)
     }
 
     /// Whether small commits wait for all the work of its transaction.
@@ -200,11 +207,26 @@ impl Waiting {
         }
     }
 
-    /// A backlog may still hand operations to the small lane.
-    fn is_over(&self, lane: Lane) -> bool {
-        self.closed.is_some()
-            && self.backlogs.is_empty()
-            && (lane == Lane::Bulk || self.small.is_empty())
+    /// Either lane may still hand operations to the other.
+    fn is_over(&self) -> bool {
+        self.closed.is_some() && self.backlogs.is_empty() && self.small.is_empty()
+    }
+
+    /// Takes the next small transaction. Its deferred purges go to the bulk thread, with the flushes that wait for one.
+    fn take_small(&mut self, batch: &mut Vec<Operation>) {
+        self.small.take(batch, TRANSACTION_BYTES);
+        self.taken += 1;
+        let may_wait =
+            |it: &mut Operation| it.is_deferred() || it.group.is_some() && it.change.is_none();
+        for next in Vec::from_iter(batch.extract_if(.., may_wait)) {
+            let waits = |group: &_| next.is_deferred() || self.backlogs.has(*group);
+            if let Some(group) = next.group.filter(waits) {
+                self.backlogs.defer(group, self.taken, next);
+                self.patience = None;
+            } else {
+                batch.push(next);
+            }
+        }
     }
 
     fn is_full(&self) -> bool {
@@ -259,10 +281,10 @@ impl Queue {
         let heavy_bytes = waiting.small.heavy_bytes() + operation.bytes;
         let is_bulk = operation.cuts() || operation.is_heavy() && heavy_bytes >= self.large_bytes;
         match operation.group {
-            Some(group) if waiting.backlogs.has(group) => {
+            Some(group) if waiting.backlogs.holds(group) => {
                 waiting.backlogs.extend(group, waiting.taken, [operation]);
             }
-            Some(group) if is_bulk => {
+            Some(group) if is_bulk && !operation.is_deferred() => {
                 let operations = waiting.small.take_of(group).into_iter().chain([operation]);
                 waiting.backlogs.extend(group, waiting.taken, operations);
                 waiting.patience = None;
@@ -286,7 +308,7 @@ impl Queue {
         // What was just written is about to be applied: doze once, so that the lazy operation need not wake the thread.
         let mut doze = Some(LAZY_WAIT);
         loop {
-            if waiting.is_over(lane) {
+            if waiting.is_over() {
                 return Taken::End;
             }
             if waiting.is_ready(lane) || left() == Some(Duration::ZERO) {
@@ -318,8 +340,7 @@ impl Queue {
             }
             waiting = self.sleep(waiting, (lane, Thread::Lingering), Some(left));
         }
-        waiting.small.take(batch, TRANSACTION_BYTES);
-        waiting.taken += 1;
+        waiting.take_small(batch);
         Taken::Some
     }
 
@@ -411,11 +432,11 @@ impl Queue {
 
     /// Wakes the threads that have something to do after a change.
     fn wake(&self, mut waiting: MutexGuard<'_, Waiting>) {
-        let is_due = |lane| waiting.is_ready(lane) || waiting.is_over(lane);
+        let is_due = |lane| waiting.is_ready(lane) || waiting.is_over();
         let wakes_small = match waiting.small_thread {
             Thread::Busy => false,
             Thread::Dozing => is_due(Lane::Small),
-            Thread::Sleeping => !waiting.small.is_empty() || waiting.is_over(Lane::Small),
+            Thread::Sleeping => !waiting.small.is_empty() || waiting.is_over(),
             Thread::Lingering => waiting.is_full(),
         };
         let wakes_bulk = waiting.bulk_thread != Thread::Busy && is_due(Lane::Bulk);

@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use futures::FutureExt as _;
 use proptest::prelude::*;
 use tokio::{sync::watch, task::unconstrained};
@@ -10,13 +12,18 @@ use crate::types::EntryKind;
 const LARGE_BYTES: usize = 128 << 10;
 
 /// The number of the operation is its `sequence`.
-fn submit(queue: &Queue, (id, sequence): (u64, u64), change: Change, bytes: usize) {
+fn submit(
+    queue: &Queue,
+    (id, sequence): (u64, u64),
+    change: impl Into<Option<Change>>,
+    bytes: usize,
+) {
     let id = RaftGroupId(id);
     let place = Place::first(id).unwrap();
     let group = RaftGroup::new(id, place, Arc::default(), watch::Sender::default());
     let operation = Operation {
         group: Some(id),
-        change: Some((Arc::new(group), change)),
+        change: change.into().map(|it| (Arc::new(group), it)),
         sequence,
         bytes,
         done: None,
@@ -36,6 +43,14 @@ fn append(queue: &Queue, number: (u64, u64), bytes: usize) {
         parts: Vec::new(),
     };
     submit(queue, number, Change::Append(vec![Arc::new(entry)]), bytes);
+}
+
+fn deferred_purge() -> Change {
+    Change::Purge {
+        upto: crate::rows::decode_id(&[0; 24]).unwrap(),
+        snapshot: Bytes::new(),
+        is_deferred: true,
+    }
 }
 
 fn push(queue: &Queue, lazy: bool) {
@@ -129,6 +144,30 @@ async fn a_closed_queue_gives_what_waits_and_ends() {
 }
 
 #[tokio::test]
+async fn the_bulk_thread_of_a_closed_queue_stays_for_a_deferred_purge() {
+    let queue = Queue::new(LARGE_BYTES);
+    submit(&queue, (1, 1), deferred_purge(), 0);
+    queue.close(Error::Closed);
+    let early = queue.take(Lane::Bulk, &mut Vec::new(), Some(Duration::ZERO));
+    assert_eq!(early, Taken::Some);
+    assert!(take_now(&queue, Lane::Small).is_empty());
+    queue.finish(Lane::Small);
+    assert_eq!(take_now(&queue, Lane::Bulk).len(), 1);
+}
+
+#[test]
+fn a_backlog_holds_its_group_no_longer_for_a_deferred_purge() {
+    let queue = Queue::new(LARGE_BYTES);
+    append(&queue, (1, 1), LARGE_BYTES);
+    assert_eq!(take_now(&queue, Lane::Bulk).len(), 1);
+    submit(&queue, (1, 2), deferred_purge(), 0);
+    append(&queue, (1, 3), 100);
+    queue.finish(Lane::Bulk);
+    let small = take_now(&queue, Lane::Small);
+    assert_eq!(Vec::from_iter(small.iter().map(|it| it.sequence)), [3]);
+}
+
+#[tokio::test]
 async fn a_full_queue_makes_callers_wait() {
     let queue = Queue::new(LARGE_BYTES);
     let all = queue.reserve(usize::MAX).await.unwrap();
@@ -172,6 +211,8 @@ enum Event {
     Append(u64, usize),
     Apply(u64),
     Truncate(u64),
+    DeferredPurge(u64),
+    Flush(u64),
     /// Takes a transaction, or finishes the one that the lane has.
     Turn(Lane),
 }
@@ -184,7 +225,9 @@ fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
         (group.clone(), bytes).prop_map(|(group, bytes)| Event::Append(group, bytes)),
         group.clone().prop_map(Event::Apply),
-        group.prop_map(Event::Truncate),
+        group.clone().prop_map(Event::Truncate),
+        group.clone().prop_map(Event::DeferredPurge),
+        group.prop_map(Event::Flush),
         Just(Event::Turn(Lane::Small)),
         Just(Event::Turn(Lane::Bulk)),
     ]
@@ -192,38 +235,46 @@ fn event() -> impl Strategy<Value = Event> {
 
 proptest! {
     #[test]
-    fn each_group_keeps_its_order_and_is_in_one_lane_at_a_time(events in proptest::collection::vec(event(), 0..80)) {
+    fn each_group_keeps_its_order_and_its_lane_except_for_deferred_purges(events in proptest::collection::vec(event(), 0..80)) {
         let queue = Queue::new(LARGE_BYTES);
-        let (mut submitted, mut finished) = ([0; 4], [0; 4]);
+        // For each group: the unfinished operations, with their events.
+        let (mut submitted, mut open) = (0, [(); 4].map(|()| BTreeMap::new()));
         let mut writing: [Option<Vec<Operation>>; 2] = [None, None];
         let drain = [Lane::Bulk, Lane::Small].map(Event::Turn).into_iter().cycle().take(200);
         for event in events.into_iter().chain(drain) {
+            let cause = event.clone();
             let mut next = |group: u64| {
-                submitted[group as usize] += 1;
-                (group, submitted[group as usize])
+                submitted += 1;
+                open[group as usize].insert(submitted, cause.clone());
+                (group, submitted)
             };
             match event {
                 Event::Append(group, bytes) => append(&queue, next(group), bytes),
                 Event::Apply(group) => submit(&queue, next(group), Change::Apply(Applied::default()), 10),
                 Event::Truncate(group) => submit(&queue, next(group), Change::Truncate(LogIndex(0)), 0),
+                Event::DeferredPurge(group) => submit(&queue, next(group), deferred_purge(), 0),
+                Event::Flush(group) => submit(&queue, next(group), None, 0),
                 Event::Turn(lane) => match writing[lane as usize].take() {
                     None => writing[lane as usize] = Some(take_now(&queue, lane)),
                     Some(batch) => {
                         for operation in batch {
                             prop_assert!(lane == Lane::Bulk || !operation.cuts() && operation.bytes < LARGE_BYTES);
-                            let last = &mut finished[operation.group.unwrap().0 as usize];
-                            *last += 1;
-                            prop_assert_eq!(operation.sequence, *last);
+                            let open = &mut open[operation.group.unwrap().0 as usize];
+                            prop_assert!(open.remove(&operation.sequence).is_some());
+                            let mut overtaken = open.range(..operation.sequence);
+                            let is_small_change = lane == Lane::Small && operation.change.is_some();
+                            let may_overtake = |it: &Event| matches!((it, is_small_change), (Event::Flush(_), _) | (Event::DeferredPurge(_), true));
+                            prop_assert!(overtaken.all(|(_, it)| may_overtake(it)));
                         }
                         queue.finish(lane);
                     }
                 },
             }
             if let [Some(small), Some(bulk)] = &writing {
-                prop_assert!(small.iter().all(|one| bulk.iter().all(|other| one.group != other.group)));
+                prop_assert!(small.iter().all(|one| bulk.iter().all(|other| one.group != other.group || other.is_deferred() || other.change.is_none())));
             }
         }
-        prop_assert_eq!(finished, submitted);
+        prop_assert!(open.iter().all(BTreeMap::is_empty));
     }
 }
 

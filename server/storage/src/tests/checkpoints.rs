@@ -299,6 +299,58 @@ async fn other_groups_commit_while_a_purge_waits_for_a_checkpoint() {
     purged.await.unwrap();
 }
 
+/// A purge of the first entry waits for a checkpoint until the guard is dropped, and its group has written beside it.
+async fn stuck_in_purge() -> (Disk, Storage, OwnedMutexGuard<()>) {
+    let (disk, storage, stuck) = stuck_at(VOLUME, BEFORE).await;
+    let group = storage.group(GROUP);
+    let beside = async {
+        group.start_purge(id(1, 0), "first".into()).await.unwrap();
+        fill(&group, &small(BEFORE..ALL)).await;
+        group.save_vote("vote".into()).await.unwrap();
+    };
+    let beside = tokio::time::timeout(Duration::from_secs(60), beside);
+    beside.await.expect("commits do not wait for the purge");
+    (disk, storage, stuck)
+}
+
+#[tokio::test]
+async fn a_group_commits_while_its_own_purge_waits() {
+    let (disk, storage, stuck) = stuck_in_purge().await;
+    assert_starts_with(disk.after_kill(), &small(0..ALL)).await;
+    let group = storage.group(GROUP);
+    let mut waits = select(group.wait_for_purge().boxed(), storage.flush().boxed());
+    assert!(futures::poll!(&mut waits).is_pending());
+    group.save_vote("next".into()).await.unwrap();
+    assert!(futures::poll!(&mut waits).is_pending());
+    drop(stuck);
+    waits.await.factor_first().0.unwrap();
+    let after = open_on(&Disk::new(disk.after_kill(), None), VOLUME_BYTES);
+    let state = after.group(GROUP).load().await.unwrap();
+    assert_eq!(state.purged, Some(id(1, 0)));
+}
+
+#[tokio::test]
+async fn the_commits_that_overtake_a_purge_survive_a_power_loss_at_any_later_write() {
+    for call in 1.. {
+        let (disk, storage, stuck) = stuck_in_purge().await;
+        disk.plan(Fault::Power(call));
+        drop(stuck);
+        let is_purged = storage.group(GROUP).wait_for_purge().await.is_ok();
+        let image = disk.after_power_loss(&mut Random::new(call));
+        let after = open_on(&Disk::new(image, None), VOLUME_BYTES);
+        let group = after.group(GROUP);
+        let state = group.load().await.unwrap();
+        assert_eq!(state.purged.is_some(), state.snapshot.is_some());
+        assert!(state.purged.is_some() || !is_purged);
+        let kept = small(u64::from(state.purged.is_some())..ALL);
+        assert_eq!(unreadable_entries(&group, &kept).await, [0; 0]);
+        if is_purged {
+            assert!(call > 10, "only {call} writes");
+            break;
+        }
+    }
+}
+
 #[tokio::test]
 async fn commits_wait_for_a_checkpoint_before_the_log_overflows() {
     let (disk, storage, stuck) = stuck_at(VOLUME, BEFORE).await;

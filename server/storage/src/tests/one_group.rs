@@ -200,6 +200,27 @@ async fn a_write_that_comes_upon_damage_fails_for_its_group_alone() {
 }
 
 #[tokio::test]
+async fn a_deferred_purge_that_comes_upon_damage_fails_each_wait_for_it() {
+    let disk = Disk::default();
+    let storage = open(&disk);
+    fill(&storage.group(BAD), &entries(1, 0..4, &[100])).await;
+    storage
+        .group(BAD)
+        .purge(id(1, 0), Bytes::new())
+        .await
+        .unwrap();
+    storage.close().await.unwrap();
+    let purged = key(BAD, &[crate::keys::Meta::Purged as u8]);
+    let storage = open(&changed(&disk, "meta", |rows| flip(rows, &purged)));
+    let group = storage.group(BAD);
+    append(&group, entries(1, 4..5, &[100])).await.unwrap();
+    group.start_purge(id(1, 1), Bytes::new()).await.unwrap();
+    for _ in 0..2 {
+        assert!(group.wait_for_purge().await.unwrap_err().spares_others());
+    }
+}
+
+#[tokio::test]
 async fn what_lies_before_and_behind_damage_is_served() {
     let disk = Disk::default();
     let storage = open(&disk);

@@ -39,7 +39,7 @@ pub(super) fn write(
         }
         Change::Vote(vote) => write.put_meta(place, Meta::Vote, vote),
         Change::Truncate(from) => truncate(write, place, *from)?,
-        Change::Purge { upto, snapshot } => purge(write, place, *upto, snapshot)?,
+        Change::Purge { upto, snapshot, .. } => purge(write, place, *upto, snapshot)?,
         Change::Apply(applied) => apply(write, place, applied)?,
         Change::Install {
             applied,

@@ -1,8 +1,9 @@
 //! The writer: two threads that take operations from the queue, make one transaction of them, and call their callbacks.
 //!
 //! Nothing else writes. One thread makes the small transactions, and never writes a volume. The other writes bulk, and does
-//! the [upkeep](upkeep) of the files. The operations of a group reach the disk in the order of the queue; their callbacks fire
-//! in that order, after the commit. An error ends it all: nothing is acknowledged after it is reported.
+//! the [upkeep](upkeep) of the files. The operations of a group reach the disk in the order of the queue, except for
+//! deferred purges. Their callbacks fire in that order, after the commit. An error ends it all: nothing is acknowledged after it
+//! is reported.
 
 mod apart;
 mod changes;

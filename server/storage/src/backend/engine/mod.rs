@@ -69,7 +69,7 @@ impl Engine {
     }
 
     /// Runs `work` in a transaction and makes it durable: with one sync, or two if it has large entries. `work` may run
-    /// several times, and the [`Committer`] must not write to its places meanwhile.
+    /// several times, and the [`Committer`] must not write meanwhile to the places that it appends to.
     pub(crate) fn write(
         &mut self,
         work: &mut dyn FnMut(&mut Transaction) -> Result<(), Error>,
