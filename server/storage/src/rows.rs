@@ -20,10 +20,11 @@ pub(super) const BLOCK_ROWS_MAX: usize = 256;
 /// Checksum that seals `body` under `key`.
 pub(super) fn seal(table: Table, key: &[u8], body: &[u8]) -> [u8; SEAL_BYTES] {
     // Most rows are short, and each call of the checksum costs more than this copy.
-    let mut sealed = SmallVec::<u8, 256>::new();
+    let length = (key.len() as u64).to_be_bytes();
+    let mut sealed = SmallVec::<u8, 256>::with_capacity(1 + length.len() + key.len() + body.len());
     sealed.push(table as u8);
-    for piece in [&(key.len() as u64).to_be_bytes(), key, body] {
-        sealed.extend(piece);
+    for piece in [&length, key, body] {
+        sealed.extend_from_slice_copy(piece);
     }
     crc32c(&sealed).to_be_bytes()
 }
