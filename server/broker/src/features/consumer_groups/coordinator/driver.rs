@@ -223,9 +223,13 @@ impl<'a> Driver<'a> {
             .group
             .next_deadline_ms()
             .map(|it| Duration::from_millis(it.unsigned_abs()));
+        let needs_room = self
+            .lazy_write
+            .into_iter()
+            .chain(state.takers.next_release());
         left.map(|left| now + left.min(SLEEP_MAX))
             .into_iter()
-            .chain(self.lazy_write.filter(|_| self.writes.has_room()))
+            .chain(needs_room.filter(|_| self.writes.has_room()))
             .chain(next_warning)
             .chain(is_held_back.then(|| now + RECONSIDER))
             .min()

@@ -9,7 +9,7 @@ use std::{
 };
 
 use kelda_machine::consumer_group::{ConsumerGroup, Refusal, credit_left};
-use kelda_proto::internal::v1::{GroupConsumer, GroupLeases, GroupTake, MemberStream};
+use kelda_proto::internal::v1::{GroupConsumer, GroupLease, GroupLeases, GroupTake, MemberStream};
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout},
@@ -20,6 +20,8 @@ use crate::{Error, consumer_groups::release::Release};
 
 /// How long after its last call a member gets leases without a call.
 const AHEAD_MAX: Duration = Duration::from_millis(100);
+/// How long such leases wait for that call, at most.
+const UNFETCHED_MAX: Duration = Duration::from_secs(1);
 
 /// See the module.
 #[derive(Default)]
@@ -31,6 +33,14 @@ pub(super) struct Takers {
     last_id: u64,
     /// Until any call comes.
     expected: Option<Expected>,
+    unfetched: Vec<Unfetched>,
+}
+
+/// A lease that was made ahead. A quota or a slow member may keep its call away, and its end would then cost an attempt.
+struct Unfetched {
+    member: MemberStream,
+    lease: GroupLease,
+    released_at: Instant,
 }
 
 /// The next call of a member, which comes only after the commit of its leases. The records of that commit must not wait for it.
@@ -91,6 +101,7 @@ impl Takers {
     pub(super) fn serve(&mut self, group: &mut ConsumerGroup) -> Turn {
         let (mut turn, mut id, leased) = (Turn::default(), 0, Instant::now());
         let before = group.last_lease_id();
+        self.release_unfetched(group, leased);
         while let Some(next) = self.next_to_ask(group, id) {
             id = next;
             self.to_ask.remove(&id);
@@ -107,6 +118,9 @@ impl Takers {
                 empty.throttles = group.throttles();
             }
             let only_leases = taken.as_ref().ok();
+            let fetched = only_leases.map_or(&[][..], |it| &it.leases);
+            self.unfetched
+                .retain(|it| fetched.iter().all(|lease| lease.id != it.lease.id));
             let only_leases = only_leases.filter(|it| it.gaps.is_empty() && it.charges.is_empty());
             let last = only_leases.and_then(|it| it.leases.last()).map(|it| it.id);
             // Records go to a call that waits, if there is one.
@@ -129,9 +143,32 @@ impl Takers {
             && let Ok(leases) = group.lease_ahead(member, take)
         {
             take.credit = Some(credit_left(take, &leases));
+            self.unfetched.extend(leases.into_iter().map(|lease| {
+                let half = Duration::from_millis(lease.left_ms.unsigned_abs() / 2);
+                Unfetched {
+                    member: member.clone(),
+                    lease,
+                    released_at: leased + half.min(UNFETCHED_MAX),
+                }
+            }));
         }
         turn.has_leased = group.last_lease_id() != before;
         turn
+    }
+
+    /// When [`Takers::serve`] has to give a lease back.
+    pub(super) fn next_release(&self) -> Option<Instant> {
+        self.unfetched.iter().map(|it| it.released_at).min()
+    }
+
+    fn release_unfetched(&mut self, group: &mut ConsumerGroup, now: Instant) {
+        for late in self.unfetched.extract_if(.., |it| it.released_at <= now) {
+            self.expected = None;
+            let mut release = Release::default();
+            release.add(&late.lease, 0, 0);
+            // It fails if the member has left, or has another stream that gets the lease.
+            let _ = group.submit(Some(&late.member), &release.into());
+        }
     }
 
     fn next_to_ask(&self, group: &ConsumerGroup, after: u64) -> Option<u64> {

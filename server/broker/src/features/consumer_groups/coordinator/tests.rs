@@ -79,6 +79,19 @@ fn one_record() -> GroupTake {
     }
 }
 
+/// The call of a member that asks again after each delivery.
+fn two_after(last_lease_id: u64) -> GroupTake {
+    GroupTake {
+        terms: None,
+        credit: Some(v1::Credit {
+            records: 2,
+            bytes: 100,
+        }),
+        last_lease_id,
+        ahead_topic: TOPIC.to_owned(),
+    }
+}
+
 async fn join(running: &Running) -> MemberStream {
     let stream = MemberStream {
         member_id: "a".to_owned(),
@@ -169,18 +182,9 @@ async fn a_member_that_asks_again_gets_leases_ahead_within_its_credit_and_after_
     let (raft_groups, commits) = raft_groups_with_gate();
     let (running, _alive) = queue_in(&raft_groups).await;
     let stream = join(&running).await;
-    let after = |last_lease_id| GroupTake {
-        terms: None,
-        credit: Some(v1::Credit {
-            records: 2,
-            bytes: 100,
-        }),
-        last_lease_id,
-        ahead_topic: TOPIC.to_owned(),
-    };
     let last_lease_id = || running.change(|state, _| state.group.last_lease_id());
     let base = last_lease_id();
-    let (first, second) = (after(base), after(base + 1));
+    let (first, second) = (two_after(base), two_after(base + 1));
     let blocked = commits.lock().await;
     // Busy tasks keep it from running on by itself.
     tokio::time::pause();
@@ -205,6 +209,47 @@ async fn a_member_that_asks_again_gets_leases_ahead_within_its_credit_and_after_
     assert_eq!(taking.await.unwrap().leases[0].offsets, [0]);
     let leases = taking_again.await.unwrap().leases;
     assert!(leases.iter().map(|it| &it.offsets).eq([&[1]]));
+}
+
+#[tokio::test]
+async fn a_lease_ahead_goes_back_without_an_attempt_unless_its_call_comes() {
+    for comes in [false, true] {
+        let (raft_groups, commits) = raft_groups_with_gate();
+        let (running, _alive) = queue_in(&raft_groups).await;
+        let stream = join(&running).await;
+        let last_lease_id = || running.change(|state, _| state.group.last_lease_id());
+        let (base, blocked) = (last_lease_id(), commits.lock().await);
+        let (first, second) = (two_after(base), two_after(base + 1));
+        tokio::time::pause();
+        let mut taking = running.take(Some(&stream), None, &first, WAIT).boxed();
+        assert!(poll!(&mut taking).is_pending());
+        while last_lease_id() == base {
+            yield_now().await;
+        }
+        add_record(&running, 1);
+        while last_lease_id() == base + 1 {
+            yield_now().await;
+        }
+        let mut taking_again = running.take(Some(&stream), None, &second, WAIT).boxed();
+        if comes {
+            assert!(poll!(&mut taking_again).is_pending());
+            while !running.change(|state, _| state.takers.is_empty()) {
+                yield_now().await;
+            }
+        }
+        tokio::time::advance(Duration::from_secs(2)).await;
+        tokio::time::resume();
+        drop(blocked);
+        taking.await.unwrap();
+        let other = one_record();
+        let wait = if comes { Duration::ZERO } else { WAIT };
+        let taken = running.take(None, None, &other, wait).await.unwrap();
+        let found = taken
+            .leases
+            .iter()
+            .map(|it| (it.offsets[0], it.attempts[0]));
+        assert!(found.eq((!comes).then_some((1, 1))), "{taken:?}");
+    }
 }
 
 #[tokio::test]
