@@ -23,9 +23,13 @@ LOADS = {
     "1,000 partitions": "-workload callers -callers 200 -routing turn -partitions 1000 -least-records 6000",
 }
 COLUMNS = ("instructions", "allocations", "system calls", "syncs")
-# The functions whose calls are counted. Rust's allocations reach mimalloc through the first ones.
-CALLS = {"allocations": re.compile(r"mi_(malloc|zalloc|realloc)_aligned"), "syncs": re.compile(r"f(data)?sync")}
+# The functions whose calls are counted. All of Rust's allocations pass the first ones, whichever allocator is behind them.
+CALLS = {
+    "allocations": re.compile(r"__rustc::__rust_(alloc|alloc_zeroed|realloc)"),
+    "syncs": re.compile(r"f(data)?sync"),
+}
 TOLERANCE = 1.03
+LEAST_PART = 0.5
 LOAD_SECONDS_MAX = 240
 # The client turns the instrumentation on, so that the start of the node takes little time.
 CALLGRIND = "valgrind --tool=callgrind --instr-atstart=no --collect-systime=yes --compress-strings=no --fair-sched=yes"
@@ -56,12 +60,13 @@ def count(binary: Path, flags: str, profiles: Path) -> Figures:
     return {column: float(f"{counts[column] / records:.4g}") for column in COLUMNS}
 
 
-def regressions(recorded: dict[str, Figures], counted: dict[str, Figures]) -> list[str]:
+def deviations(recorded: dict[str, Figures], counted: dict[str, Figures]) -> list[str]:
+    """The counts that are worse than the recorded ones, or so much lower that their counter may be broken."""
     return [
         f"{load}: {value:g} {column}, and {recorded[load][column]:g} are recorded"
         for load, counts in counted.items()
         for column, value in counts.items()
-        if value > recorded[load][column] * TOLERANCE
+        if not LEAST_PART <= value / recorded[load][column] <= TOLERANCE
     ]
 
 
@@ -70,7 +75,7 @@ def row(load: str, counts: Figures) -> str:
 
 
 def main() -> int:
-    """Returns 1 if a count is worse than the recorded one."""
+    """Returns 1 if a count deviates from the recorded one."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=Path, help="a build of kelda with the profile `measure`")
     parser.add_argument("--record", action="store_true", help=f"write the counts to {RECORDED.name}")
@@ -85,10 +90,10 @@ def main() -> int:
         RECORDED.write_text("\n".join([heading, *(row(*it) for it in counted.items())]) + "\n")
         return 0
     rows = csv.DictReader(RECORDED.read_text().splitlines(), delimiter="\t")
-    worse = regressions({it["load"]: {column: float(it[column]) for column in COLUMNS} for it in rows}, counted)
-    for line in worse:
-        print(f"WORSE: {line}", file=sys.stderr)
-    return int(bool(worse))
+    found = deviations({it["load"]: {column: float(it[column]) for column in COLUMNS} for it in rows}, counted)
+    for line in found:
+        print(f"FAILED: {line}", file=sys.stderr)
+    return int(bool(found))
 
 
 if __name__ == "__main__":

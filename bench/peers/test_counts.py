@@ -1,20 +1,20 @@
 import unittest
 
-from counts import regressions, totals
+from counts import deviations, totals
 
 PROFILE = """events: Ir sysCount sysTime
 fn=main
-cfn=mi_malloc_aligned
+cfn=__rustc::__rust_alloc
 calls=30 0
 0 900
-cfn=mi_malloc_aligned_at
+cfn=__rustc::__rust_alloc_error_handler
 calls=5 0
 0 100
 cfn=fdatasync@@GLIBC_2.2.5
 calls=2 0
 0 20 2
 fn=other
-cfn=mi_zalloc_aligned'2
+cfn=__rustc::__rust_alloc_zeroed'2
 calls=4 0
 0 80
 totals: 5000 7
@@ -28,4 +28,8 @@ class CountsTest(unittest.TestCase):
     def test_only_a_count_beyond_the_tolerance_is_worse(self):
         recorded = {"a job": {"instructions": 1000, "allocations": 100, "syncs": 2}}
         counted = {"a job": {"instructions": 1029, "allocations": 104, "syncs": 1}}
-        self.assertEqual(regressions(recorded, counted), ["a job: 104 allocations, and 100 are recorded"])
+        self.assertEqual(deviations(recorded, counted), ["a job: 104 allocations, and 100 are recorded"])
+
+    def test_a_count_that_has_nearly_vanished_fails(self):
+        found = deviations({"a job": {"allocations": 100}}, {"a job": {"allocations": 1}})
+        self.assertEqual(found, ["a job: 1 allocations, and 100 are recorded"])
