@@ -107,9 +107,15 @@ COMPARISONS = (
         "Small writes through the Go clients while another client imports into another topic, while each sync "
         "takes 1 ms longer, and beside background work. In the column of the second cluster, the import goes to other "
         "nodes on the same disk and cores. [README.md](README.md#interference) has the method.",
+        bound="beside an upload, the store and the node's thread for it take the two cores from the acks. With both at "
+        "the idle priority, the p99 meets its goal, and with either alone it hardly does. That priority would stop uploads "
+        "on a busy node.",
         also=".",
         systems=("Kelda", "second cluster", "Kafka", "Redis"),
-        row_bounds={"3": PEER_BOUNDS["3"]},
+        row_bounds={
+            "3": f"{PEER_BOUNDS['3']} The lease also misses the commit that begins right after its record's. A writer "
+            "that paused for it met this goal, but missed that of the acks."
+        },
     ),
     Case(
         "tiering",
