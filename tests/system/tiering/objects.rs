@@ -19,8 +19,8 @@ use support::{
 };
 
 use crate::tiering::fixtures::{
-    Bucket, Fault, Operation, TOPIC, append, assert_reads, batch, cold, create, delete, produce,
-    retried, tiered, trim, value,
+    Bucket, Fault, Operation, TOPIC, append, assert_reads, batch, cold, create, delete, described,
+    produce, retried, tiered, trim, value,
 };
 
 pub(super) const RECORDS: i64 = 512;
@@ -293,6 +293,8 @@ async fn a_forced_recovery_keeps_the_objects_of_the_old_log_until_a_trim() {
     produce(channel, 0, 0..RECORDS).await;
     cold(channel, 0, RECORDS).await;
     cluster[holders[2]].kill();
+    // A leader would rightly take an object beyond its log for that of another cluster.
+    described(channel, 0, "nobody leads", |it| it.leader_id.is_none()).await;
     let first = bucket.segments().remove(0);
     let lost = plant_beside(&first, RECORDS.cast_unsigned(), 0);
     let replaced = plant_beside(&first, 0, 1);
