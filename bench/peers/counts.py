@@ -23,7 +23,7 @@ LOADS = {
     "1,000 partitions": "-workload callers -callers 200 -routing turn -partitions 1000 -least-records 6000",
 }
 COLUMNS = ("instructions", "allocations", "system calls", "syncs")
-# The functions whose calls are counted. All of Rust's allocations pass the first ones, whichever allocator is behind them.
+# The functions whose calls are counted. Rust's allocations pass the first ones, whatever the allocator.
 CALLS = {
     "allocations": re.compile(r"__rustc::__rust_(alloc|alloc_zeroed|realloc)"),
     "syncs": re.compile(r"f(data)?sync"),

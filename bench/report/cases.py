@@ -108,8 +108,8 @@ COMPARISONS = (
         "takes 1 ms longer, and beside background work. In the column of the second cluster, the import goes to other "
         "nodes on the same disk and cores. [README.md](README.md#interference) has the method.",
         bound="beside an upload, the store and the node's thread for it take the two cores from the acks. With both at "
-        "the idle priority, the p99 meets its goal, and with either alone it hardly does. That priority would stop uploads "
-        "on a busy node.",
+        "the idle priority, the p99 meets its goal, and with either alone it hardly does. That priority would stop "
+        "uploads on a busy node.",
         also=".",
         systems=("Kelda", "second cluster", "Kafka", "Redis"),
         row_bounds={
