@@ -9,6 +9,7 @@
 //! [`LAZY_WAIT`]. A lazy operation thus costs no commit of its own while anything else is written.
 
 mod backlogs;
+mod operation;
 mod small;
 #[cfg(test)]
 mod tests;
@@ -16,17 +17,15 @@ mod tests;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
-use kelda_types::{LogIndex, RaftGroupId, lock::Locked as _};
+use kelda_types::lock::Locked as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 // Stands still where a simulation stops it.
 use tokio::time::Instant;
 
 use super::Error;
 use super::directory::{PAGE_BYTES, Pacer, Patience};
-use super::tail::RaftGroup;
-use super::types::{Applied, Done, Entry, EntryId};
 use backlogs::Backlogs;
+pub(super) use operation::{Change, Operation};
 use small::{LAZY_WAIT, LINGER, Small};
 
 /// Bytes of operations in one transaction, about.
@@ -46,98 +45,6 @@ pub(super) enum Lane {
     Small,
     /// Writes the backlogs, and all else that needs a volume.
     Bulk,
-}
-
-/// What to write.
-pub(super) enum Change {
-    Append(Vec<Arc<Entry>>),
-    Vote(Bytes),
-    Truncate(LogIndex),
-    Purge {
-        upto: EntryId,
-        snapshot: Bytes,
-        /// Later appends, votes and applied state may be written first, since they concern none of its entries.
-        is_deferred: bool,
-    },
-    Apply(Applied),
-    /// [`Change::Apply`] and [`Change::Purge`] at once.
-    Install {
-        applied: Applied,
-        upto: EntryId,
-        snapshot: Bytes,
-    },
-    /// Everything of the group, but for a vote that is saved in the same breath.
-    Delete {
-        vote: Option<Bytes>,
-    },
-}
-
-impl Change {
-    /// Whether it deletes the group, for which nothing of it need be intact.
-    pub(super) fn deletes(&self) -> bool {
-        matches!(self, Change::Delete { .. })
-    }
-}
-
-/// One operation of the queue.
-pub(super) struct Operation {
-    /// It keeps its order among the operations of this group.
-    pub(super) group: Option<RaftGroupId>,
-    /// The change and the group it is for; `None` only waits for what is in front of it.
-    pub(super) change: Option<(Arc<RaftGroup>, Change)>,
-    /// Position among the operations of its group.
-    pub(super) sequence: u64,
-    /// Bytes to write, about. The snapshot of a deferred purge does not count: Raft keeps it anyway, and must not wait for room.
-    pub(super) bytes: usize,
-    /// The writer calls this when the operation is durable.
-    pub(super) done: Option<Done>,
-    /// Holds capacity of the queue until the operation is finished.
-    pub(super) _permit: QueuePermit,
-}
-
-impl Operation {
-    fn is_lazy(&self) -> bool {
-        matches!(self.change, Some((_, Change::Apply(_))))
-    }
-
-    /// Whether it deletes from a log, and so changes extents.
-    fn cuts(&self) -> bool {
-        let keeps =
-            |it: &Change| matches!(it, Change::Append(_) | Change::Vote(_) | Change::Apply(_));
-        self.change.as_ref().is_some_and(|(_, it)| !keeps(it))
-    }
-
-    fn is_deferred(&self) -> bool {
-        matches!(self.change, Some((_, Change::Purge { is_deferred, .. })) if is_deferred)
-    }
-
-    /// Whether small commits wait for all the work of its transaction.
-    fn holds_turn(&self) -> bool {
-        let holds = |it: &Change| {
-            matches!(
-                it,
-                Change::Truncate(_) | Change::Install { .. } | Change::Delete { .. }
-            )
-        };
-        self.change.as_ref().is_some_and(|(_, it)| holds(it))
-    }
-
-    /// Whether a few of its kind would make a commit slow.
-    fn is_heavy(&self) -> bool {
-        self.bytes > PAGE_BYTES
-    }
-
-    /// Why it is not written, if its group takes no more writes.
-    pub(super) fn refusal(&self) -> Option<&Error> {
-        let (group, change) = self.change.as_ref()?;
-        group.refusal().filter(|_| !change.deletes())
-    }
-
-    pub(super) fn finish(self, result: Result<(), Error>) {
-        if let Some(done) = self.done {
-            done(result);
-        }
-    }
 }
 
 /// The queue capacity that one operation holds.

@@ -1,13 +1,16 @@
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use futures::FutureExt as _;
+use kelda_types::{LogIndex, RaftGroupId};
 use proptest::prelude::*;
 use tokio::{sync::watch, task::unconstrained};
 
 use super::small::LAZY_OPERATIONS_MAX;
 use super::*;
 use crate::keys::Place;
-use crate::types::EntryKind;
+use crate::tail::RaftGroup;
+use crate::types::{Applied, Entry, EntryKind};
 
 const LARGE_BYTES: usize = 128 << 10;
 
