@@ -32,13 +32,19 @@ fn cost(id: &str, session: &SessionState) -> u64 {
 }
 
 /// Every session of a partition, and the order in which they are forgotten.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Sessions {
     /// Memory of all of them, about.
     bytes: u64,
     by_id: BTreeMap<Arc<str>, Session>,
-    /// Active time and id of each session: the one idle longest comes first.
+    /// The id of each session, after a time at which it was active. An append does not move it: see [`Sessions::has_idle`].
     by_idle: BTreeSet<(i64, Arc<str>)>,
+}
+
+impl PartialEq for Sessions {
+    fn eq(&self, other: &Self) -> bool {
+        (self.bytes, &self.by_id) == (other.bytes, &other.by_id)
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -237,21 +243,17 @@ impl Sessions {
             change(&mut session);
             return self.insert_with_room(id.into(), session);
         };
-        let before_ms = session.state.active_ms;
         self.bytes -= cost(id, &session.state);
+        let before_ms = session.state.active_ms;
         change(session);
+        debug_assert!(session.state.active_ms >= before_ms, "`by_idle` needs that");
         self.bytes += cost(id, &session.state);
-        if session.state.active_ms != before_ms
-            && let Some((_, id)) = self.by_idle.take(&(before_ms, id.into()))
-        {
-            self.by_idle.insert((session.state.active_ms, id));
-        }
         None
     }
 
     fn insert_with_room(&mut self, id: Arc<str>, session: Session) -> Option<Arc<str>> {
         // Evicts before it inserts, so that the new session is never the one that is evicted.
-        let forgotten = (self.by_id.len() >= PARTITION_SESSIONS_MAX)
+        let forgotten = (self.by_id.len() >= PARTITION_SESSIONS_MAX && self.has_idle(|_| true))
             .then(|| self.forget_most_idle())
             .flatten();
         self.insert(id, session);
@@ -268,11 +270,7 @@ impl Sessions {
     /// Forgets the sessions that are idle for too long at `active_ms`, and returns their ids.
     pub(super) fn expire(&mut self, active_ms: i64) -> Vec<Arc<str>> {
         let mut forgotten = Vec::new();
-        while self
-            .by_idle
-            .first()
-            .is_some_and(|(last_ms, _)| active_ms.saturating_sub(*last_ms) > IDLE_MAX_MS)
-        {
+        while self.has_idle(|last_ms| active_ms.saturating_sub(last_ms) > IDLE_MAX_MS) {
             forgotten.extend(self.forget_most_idle());
         }
         forgotten
@@ -282,12 +280,7 @@ impl Sessions {
     /// `active_ms` stays.
     pub(super) fn shrink(&mut self, bytes_max: u64, active_ms: i64) -> Vec<Arc<str>> {
         let mut forgotten = Vec::new();
-        while self.bytes > bytes_max
-            && self
-                .by_idle
-                .first()
-                .is_some_and(|(last_ms, _)| *last_ms < active_ms)
-        {
+        while self.bytes > bytes_max && self.has_idle(|last_ms| last_ms < active_ms) {
             forgotten.extend(self.forget_most_idle());
         }
         forgotten
@@ -300,6 +293,20 @@ impl Sessions {
 
     pub(super) fn count(&self) -> usize {
         self.by_id.len()
+    }
+
+    /// Whether the active time of a session is old. Then the one idle longest is the first of `by_idle`: active times only rise,
+    /// so it is enough to move those that come to the front.
+    fn has_idle(&mut self, is_old: impl Fn(i64) -> bool) -> bool {
+        while let Some((noted_ms, id)) = self.by_idle.first().filter(|(ms, _)| is_old(*ms)) {
+            let (active_ms, id) = (self.by_id[id].state.active_ms, Arc::clone(id));
+            if active_ms == *noted_ms {
+                return true;
+            }
+            self.by_idle.pop_first();
+            self.by_idle.insert((active_ms, id));
+        }
+        false
     }
 
     fn forget_most_idle(&mut self) -> Option<Arc<str>> {

@@ -317,7 +317,7 @@ impl Partition {
         }
         effects.sessions = changed
             .into_iter()
-            .map(|id| (id.to_string(), self.sessions.row(&id)))
+            .map(|id| (String::from(&*id), self.sessions.row(&id)))
             .collect();
     }
 
