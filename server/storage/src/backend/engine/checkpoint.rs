@@ -15,7 +15,7 @@ use crate::backend::view::View;
 use crate::backend::wal::{Change, WAL_FILE};
 use crate::backend::{Transaction, guarded};
 use crate::directory::{PAGE_BYTES, Pacer};
-use crate::keys::{Place, Table};
+use crate::keys::{self, Meta, Place, Table};
 
 /// Bytes of the disk for a byte of a row, at most: a leaf may be half empty, and the metadata have a mirror.
 const BYTES_PER_BYTE: u64 = 4;
@@ -197,7 +197,7 @@ impl Engine {
         }
     }
 
-    /// Fixes the transactions that a checkpoint covers as [`Engine::view`], and returns their changes to the metadata.
+    /// Fixes the transactions that a checkpoint covers as [`Engine::view`], and returns their changes to the extents.
     pub(super) fn begin_checkpoint(&mut self) -> Transaction {
         let mut commits = self.commits.lock();
         commits.wal.freeze();
@@ -207,7 +207,8 @@ impl Engine {
         // Later commits add versions to the shared memtable, so the new extents need another.
         let mut transaction = Transaction::after(&self.view);
         transaction.view.memtable = Arc::default();
-        for (table, key, value) in metadata_rows(&self.view) {
+        let rows = changed(&self.view, &[Table::Meta, Table::Extents, Table::Volumes]);
+        for (table, key, value) in rows.filter(describes_extents) {
             transaction.set(table, key, value);
         }
         transaction
@@ -217,8 +218,9 @@ impl Engine {
     /// extents of the rows of logs, which are in their volume.
     pub(super) fn end_checkpoint(&mut self, mut transaction: Transaction) -> Result<(), Error> {
         transaction.settle();
-        self.metadata
-            .write(self.view.version, &metadata_rows(&transaction.view))?;
+        let others = metadata_rows(&self.view).filter(|it| !describes_extents(it));
+        let rows = Vec::from_iter(others.chain(metadata_rows(&transaction.view)));
+        self.metadata.write(self.view.version, &rows)?;
         transaction.keep();
         self.let_others_commit();
         // Freeing the rows of a large memtable takes milliseconds, so that comes after the turn.
@@ -252,10 +254,19 @@ pub(super) fn fill_memtable(view: &mut View, transactions: BTreeMap<u64, Vec<Cha
 }
 
 /// The rows of the memtable that belong in the metadata database.
-fn metadata_rows(view: &View) -> Vec<Change> {
+fn metadata_rows(view: &View) -> impl Iterator<Item = Change> {
     let rows = changed(view, &Table::METADATA);
     rows.filter(|(table, key, _)| table.place_in_volumes(key).is_none())
-        .collect()
+}
+
+/// Whether a checkpoint may read or change a row when it adds extents.
+fn describes_extents((table, key, _): &Change) -> bool {
+    let is_digest = |place| key[..] == keys::meta(place, Meta::ExtentDigest);
+    match table {
+        Table::Extents | Table::Volumes => true,
+        Table::Meta => Place::of_key(key).is_some_and(is_digest),
+        _ => false,
+    }
 }
 
 /// The rows of the memtable that belong in a volume. Deleted ones do not: their extents were cut.
