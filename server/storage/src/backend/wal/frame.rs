@@ -38,12 +38,13 @@ impl Header {
 
     fn put_block(self, frame: &mut Vec<u8>, payload: &[u8], padding: &[u8; PAYLOAD_BYTES]) {
         let start = frame.len();
-        frame.extend([0; 4]);
-        frame.extend(((start / BLOCK_BYTES) as u32).to_be_bytes());
-        frame.extend(self.commit_sequence.to_be_bytes());
-        frame.extend(self.storage.to_be_bytes());
-        frame.extend(self.length.to_be_bytes());
-        frame.extend(self.crc.to_be_bytes());
+        let mut header = [0; HEADER_BYTES];
+        header[4..8].copy_from_slice(&((start / BLOCK_BYTES) as u32).to_be_bytes());
+        header[8..16].copy_from_slice(&self.commit_sequence.to_be_bytes());
+        header[16..24].copy_from_slice(&self.storage.to_be_bytes());
+        header[24..28].copy_from_slice(&self.length.to_be_bytes());
+        header[28..].copy_from_slice(&self.crc.to_be_bytes());
+        frame.extend_from_slice(&header);
         frame.extend_from_slice(payload);
         frame.extend_from_slice(&padding[payload.len()..]);
         let crc = crc32c(&frame[start + 4..]);
