@@ -5,7 +5,7 @@
 use std::io;
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt};
+use futures::{FutureExt as _, Stream, StreamExt};
 use kelda_storage::{Applied, RaftGroupStore};
 use kelda_types::{LogIndex, lock::Locked as _};
 use openraft::{
@@ -33,6 +33,8 @@ pub(crate) struct StateMachine {
     machine: Box<dyn Machine>,
     applied: Option<LogId>,
     membership: StoredMembership,
+    /// Then its whole log is committed. With other replicas, a forced recovery tells that by the stored state.
+    is_lone_partition: bool,
     encoder: AppliedEncoder,
     snapshot: SnapshotSlot,
     observer: Observer,
@@ -47,6 +49,7 @@ impl StateMachine {
         observer: Observer,
     ) -> Self {
         Self {
+            is_lone_partition: is_lone_partition(&*machine, &state.membership),
             store,
             machine,
             applied: state.applied,
@@ -64,6 +67,7 @@ impl StateMachine {
 
     fn set_membership(&mut self, membership: StoredMembership) {
         self.encoder = AppliedEncoder::new(&membership);
+        self.is_lone_partition = is_lone_partition(&*self.machine, &membership);
         self.membership = membership;
     }
 
@@ -97,14 +101,6 @@ impl StateMachine {
         Ok(())
     }
 
-    async fn save(&mut self, mut applied: Applied) -> Result<(), io::Error> {
-        if let Some(machine) = self.machine.state_to_save() {
-            applied.state = self.encoded(machine);
-            self.store.apply(applied).await?;
-        }
-        Ok(())
-    }
-
     /// What is stored of the state, with that of the machine.
     fn encoded(&self, machine: Bytes) -> Bytes {
         self.encoder.encode(self.applied.as_ref(), machine)
@@ -112,10 +108,10 @@ impl StateMachine {
 
     async fn apply_chunk(
         &mut self,
-        entries: Vec<Result<EntryResponder<TypeConfig>, io::Error>>,
+        entries: impl Iterator<Item = Result<EntryResponder<TypeConfig>, io::Error>>,
     ) -> Result<(), io::Error> {
-        let mut applied = Applied::default();
-        let mut replies = Vec::with_capacity(entries.len());
+        let mut applied = Box::<Applied>::default();
+        let mut replies = Vec::with_capacity(1);
         let mut spans = Vec::new();
         for entry in entries {
             let (entry, responder) = entry?;
@@ -142,7 +138,11 @@ impl StateMachine {
             replies.push((responder, reply));
         }
         // Readers find the rows before anybody hears of them.
-        self.save(applied).await?;
+        if let Some(machine) = self.machine.state_to_save() {
+            applied.state = self.encoded(machine);
+            let may_be_held = self.is_lone_partition;
+            self.store.save_applied(applied, may_be_held).await?;
+        }
         self.machine.publish();
         drop(spans);
         for (responder, reply) in replies {
@@ -152,6 +152,10 @@ impl StateMachine {
         }
         Ok(())
     }
+}
+
+fn is_lone_partition(machine: &dyn Machine, membership: &StoredMembership) -> bool {
+    machine.as_partition().is_some() && membership.nodes().count() == 1
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -166,11 +170,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
-        // Each chunk is allocated in full, and most calls bring one entry.
-        let (_, most) = entries.size_hint();
-        let chunk = most.unwrap_or(APPLY_CHUNK).clamp(1, APPLY_CHUNK);
-        let mut chunks = entries.ready_chunks(chunk);
-        while let Some(chunk) = chunks.next().await {
+        let mut entries = entries.fuse();
+        while let Some(first) = entries.next().await {
+            let ready = std::iter::from_fn(|| entries.next().now_or_never().flatten());
+            let chunk = std::iter::once(first).chain(ready).take(APPLY_CHUNK);
             self.apply_chunk(chunk).await?;
         }
         Ok(())
@@ -210,9 +213,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         match &meta.last_log_id {
             Some(last) => {
                 let upto = encode::entry_id(last);
-                self.store.install(applied, upto, snapshot).await?;
+                self.store.install(applied, upto, snapshot).boxed().await?;
             }
-            None => self.store.apply(applied).await?,
+            None => self.store.apply(applied).boxed().await?,
         }
         self.machine.publish();
         Ok(())

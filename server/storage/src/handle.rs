@@ -172,7 +172,7 @@ impl Handle {
                 sequence: 0,
                 bytes,
                 done,
-                _permit: permit,
+                permit,
             }),
             Err(error) => {
                 if let Some(done) = done {

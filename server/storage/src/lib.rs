@@ -1,6 +1,6 @@
 //! Storage: the logs and states of all Raft groups of a node, in redb files behind a write-ahead log.
 //!
-//! Everything that a group writes goes through its writer's bounded queue, in order; a thread takes what is waiting, makes one
+//! Everything that a group writes goes through its writer's bounded queue; a thread takes what is waiting, makes one
 //! transaction, commits it (fsync), then fires every callback. The server never sees redb. Start reading at
 //! [`Storage`], then `writer/` and `backend/`. The byte layout is drawn in `docs/internals/formats.md`.
 

@@ -175,7 +175,7 @@ impl RaftGroupStore {
         snapshot: Bytes,
     ) -> Result<(), Error> {
         let change = Change::Install {
-            applied,
+            applied: Box::new(applied),
             upto,
             snapshot,
         };
@@ -207,14 +207,27 @@ impl RaftGroupStore {
     /// Saves what applying entries changed, with the next transaction of anybody, or alone after some 100 ms. Offset
     /// rows are readable when this returns.
     pub async fn apply(&self, applied: Applied) -> Result<(), Error> {
+        self.save_applied(Box::new(applied), false).await
+    }
+
+    /// As [`RaftGroupStore::apply`]. If it `may_be_held`, appends can overtake it meanwhile, and it is written together with the
+    /// next ones. That is for a group whose stored state need not show which entries are committed.
+    pub async fn save_applied(
+        &self,
+        applied: Box<Applied>,
+        may_be_held: bool,
+    ) -> Result<(), Error> {
         self.check()?;
         if !applied.rows.is_empty() {
             self.handle.shared.common.background.note_append();
         }
         let bytes = applied.bytes();
-        let applied = Change::Apply(applied);
+        let applied = Change::Apply {
+            applied,
+            may_be_held,
+        };
         let submitted = self.submit(applied, bytes, None, |tail, change, sequence| {
-            if let Change::Apply(applied) = change {
+            if let Change::Apply { applied, .. } = change {
                 tail.apply(&applied.rows, sequence);
             }
             Ok(())
@@ -222,15 +235,15 @@ impl RaftGroupStore {
         submitted.await
     }
 
-    async fn submit(
+    fn submit(
         &self,
         change: Change,
         bytes: usize,
         done: Option<Done>,
         prepare: impl FnOnce(&mut super::tail::Tail, &Change, u64) -> Result<(), Error>,
-    ) -> Result<(), Error> {
+    ) -> impl Future<Output = Result<(), Error>> {
         let target = (self.group.clone(), change);
-        self.handle.submit(target, bytes, done, prepare).await
+        self.handle.submit(target, bytes, done, prepare)
     }
 
     /// Consecutive entries of `[from, to)`, at least one if `from` is in the log, else none; at most about `bytes_max`.

@@ -177,6 +177,9 @@ pub(super) struct Tail {
     submitted: u64,
     /// Number of the operation that became durable last.
     durable: u64,
+    /// Numbers of the last operation with applied state, and of the last that is durable. Later appends may be so before it.
+    applied: u64,
+    saved: u64,
     /// Number of the last deferred purge, until it is durable. Later operations may be so before it.
     deferred: Option<u64>,
 }
@@ -238,6 +241,7 @@ impl Tail {
     }
 
     pub(super) fn apply(&mut self, rows: &[OffsetRow], sequence: u64) {
+        self.applied = sequence;
         for row in rows {
             self.bytes += ROW_OVERHEAD;
             self.rows.push_back(Held {
@@ -302,10 +306,15 @@ impl Tail {
         self.deferred.is_some()
     }
 
-    /// Notes that operation `sequence` is on disk, and all before it but deferred purges.
+    /// Notes that operation `sequence` is on disk, and all before it but deferred purges and applied state.
     pub(super) fn durable(&mut self, sequence: u64) {
         self.deferred.take_if(|it| *it == sequence);
         self.durable = self.durable.max(sequence);
+    }
+
+    /// Notes that the applied state up to operation `sequence` is on disk.
+    pub(super) fn saved(&mut self, sequence: u64) {
+        self.saved = sequence;
         self.trim_rows();
     }
 
@@ -316,7 +325,7 @@ impl Tail {
 
     /// Whether all its operations are on disk. After one that was refused it says no, until a later one is.
     pub(super) fn is_durable(&self) -> bool {
-        self.durable == self.submitted && !self.has_deferred()
+        self.durable == self.submitted && self.saved == self.applied && !self.has_deferred()
     }
 
     /// Drops durable entries, oldest first, until about `bytes` are free. Returns whether it could hold more of them.
@@ -343,7 +352,7 @@ impl Tail {
     fn trim_rows(&mut self) {
         let first = self.entries.front().map(|held| held.item.id.index);
         while let Some(row) = self.rows.front() {
-            if row.sequence > self.durable || first.is_some_and(|first| row.item.index >= first) {
+            if row.sequence > self.saved || first.is_some_and(|first| row.item.index >= first) {
                 break;
             }
             self.bytes -= row.bytes;

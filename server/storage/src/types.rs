@@ -69,6 +69,14 @@ pub struct Applied {
 }
 
 impl Applied {
+    /// Adds what later entries have changed.
+    pub(super) fn extend(&mut self, later: Applied) {
+        self.state = later.state;
+        self.rows.extend(later.rows);
+        self.state_rows.extend(later.state_rows);
+        self.entries_without_rows.extend(later.entries_without_rows);
+    }
+
     /// Bytes to write, about.
     pub(super) fn bytes(&self) -> usize {
         let values = self

@@ -1,12 +1,12 @@
 //! The queue into the two threads of a writer, bounded by operations and by bytes. It keeps the order within each Raft group.
 //!
 //! Small operations wait in one line. Large entries, and whatever deletes from a log, begin a *backlog* of their group, which also
-//! takes its other operations until that bulk is durable. So only that group waits for it. The exception is a *deferred*
-//! purge: it passes through the line, and then joins a backlog that later small changes overtake.
+//! takes its other operations until that bulk is durable. So only that group waits for it. A *deferred* purge passes through
+//! the line, and then joins a backlog that later small changes overtake. Appends also overtake *held* state, see [`small`].
 //!
 //! Not a channel, because the writer needs two things that channels lack: to take everything that waits at once, and
 //! to sleep on while only *lazy* operations wait, until an urgent one comes or the oldest lazy one has waited
-//! [`LAZY_WAIT`]. A lazy operation thus costs no commit of its own while anything else is written.
+//! [`LAZY_WAIT`]. A lazy operation thus costs no commit of its own while the writer is busy.
 
 mod backlogs;
 mod operation;
@@ -49,8 +49,16 @@ pub(super) enum Lane {
 
 /// The queue capacity that one operation holds.
 pub(super) struct QueuePermit {
-    _operation: OwnedSemaphorePermit,
-    _bytes: OwnedSemaphorePermit,
+    operation: OwnedSemaphorePermit,
+    bytes: OwnedSemaphorePermit,
+}
+
+impl QueuePermit {
+    /// Both must be of light operations.
+    fn merge(&mut self, other: QueuePermit) {
+        self.operation.merge(other.operation);
+        self.bytes.merge(other.bytes);
+    }
 }
 
 /// What [`Queue::take`] came back with.
@@ -168,10 +176,7 @@ impl Queue {
         let bytes = pool.acquire_many_owned(units.min(LARGE_UNITS_MAX)).await;
         let operation = self.operations.clone().acquire_owned().await;
         match (operation, bytes) {
-            (Ok(operation), Ok(bytes)) => Ok(QueuePermit {
-                _operation: operation,
-                _bytes: bytes,
-            }),
+            (Ok(operation), Ok(bytes)) => Ok(QueuePermit { operation, bytes }),
             _ => Err(self.lock().closed.clone().unwrap_or(Error::Closed)),
         }
     }
@@ -330,6 +335,7 @@ impl Queue {
         // From here on a failure outweighs a close.
         waiting.closed = Some(error.clone());
         let mut rest = Vec::new();
+        waiting.small.release();
         waiting.small.take(&mut rest, usize::MAX);
         rest.extend(waiting.backlogs.clear());
         drop(waiting);

@@ -22,10 +22,14 @@ pub(crate) enum Change {
         /// Later appends, votes and applied state may be written first, since they concern none of its entries.
         is_deferred: bool,
     },
-    Apply(Applied),
+    Apply {
+        applied: Box<Applied>,
+        /// Later appends may be written first, and later ones of its kind may join it.
+        may_be_held: bool,
+    },
     /// [`Change::Apply`] and [`Change::Purge`] at once.
     Install {
-        applied: Applied,
+        applied: Box<Applied>,
         upto: EntryId,
         snapshot: Bytes,
     },
@@ -44,7 +48,7 @@ impl Change {
 
 /// One operation of the queue.
 pub(crate) struct Operation {
-    /// It keeps its order among the operations of this group.
+    /// It keeps its order among the operations of this group, unless it is deferred or held.
     pub(crate) group: Option<RaftGroupId>,
     /// The change and the group it is for; `None` only waits for what is in front of it.
     pub(crate) change: Option<(Arc<RaftGroup>, Change)>,
@@ -55,18 +59,47 @@ pub(crate) struct Operation {
     /// The writer calls this when the operation is durable.
     pub(crate) done: Option<Done>,
     /// Holds capacity of the queue until the operation is finished.
-    pub(crate) _permit: QueuePermit,
+    pub(crate) permit: QueuePermit,
 }
 
 impl Operation {
     pub(super) fn is_lazy(&self) -> bool {
-        matches!(self.change, Some((_, Change::Apply(_))))
+        matches!(self.change, Some((_, Change::Apply { .. })))
+    }
+
+    pub(super) fn may_be_held(&self) -> bool {
+        matches!(self.change, Some((_, Change::Apply { may_be_held, .. })) if may_be_held)
+            && !self.is_heavy()
+    }
+
+    pub(super) fn appends(&self) -> bool {
+        matches!(self.change, Some((_, Change::Append(_))))
+    }
+
+    /// Takes over the next held operation of its group.
+    pub(super) fn absorb(&mut self, later: Operation) {
+        let (
+            Some((_, Change::Apply { applied, .. })),
+            Some((_, Change::Apply { applied: more, .. })),
+        ) = (&mut self.change, later.change)
+        else {
+            unreachable!("both are lazy");
+        };
+        applied.extend(*more);
+        self.sequence = later.sequence;
+        // Most of the later rows replace earlier ones.
+        self.bytes = self.bytes.max(later.bytes);
+        self.permit.merge(later.permit);
     }
 
     /// Whether it deletes from a log, and so changes extents.
     pub(super) fn cuts(&self) -> bool {
-        let keeps =
-            |it: &Change| matches!(it, Change::Append(_) | Change::Vote(_) | Change::Apply(_));
+        let keeps = |it: &Change| {
+            matches!(
+                it,
+                Change::Append(_) | Change::Vote(_) | Change::Apply { .. }
+            )
+        };
         self.change.as_ref().is_some_and(|(_, it)| !keeps(it))
     }
 

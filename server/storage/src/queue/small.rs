@@ -1,4 +1,7 @@
 //! The operations for the next small transactions, in the order of their arrival, and when they are worth a commit.
+//!
+//! Lazy operations that allow it are first *held* beside the line, where those of a group become one. Each replaces the state and the sessions of
+//! the one before, so most of their rows are never written. Only appends overtake them.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,6 +17,11 @@ pub(super) const LAZY_WAIT: Duration = Duration::from_millis(100);
 /// Lazy operations that are written without waiting for company, so that they never fill the queue.
 pub(super) const LAZY_OPERATIONS_MAX: usize = 1024;
 const LAZY_BYTES_MAX: usize = 4 << 20;
+/// Longest time that appends overtake a lazy operation. The rest of [`LAZY_WAIT`] is for a commit that takes it along.
+pub(super) const HOLD: Duration = Duration::from_millis(50);
+/// What is held must not make the commit that takes it slow.
+const HELD_GROUPS_MAX: usize = 16;
+const HELD_BYTES_MAX: usize = 32 << 10;
 
 /// Under load, most callers that a commit has just notified are about to submit again. Waiting this long for them makes
 /// commits fuller: with 64 Raft groups and 200 writers in flight, a commit has 0.9 instead of 0.6 of them, and storage
@@ -27,6 +35,9 @@ const LINGER_BYTES_MAX: usize = 1 << 20;
 #[derive(Default)]
 pub(super) struct Small {
     operations: VecDeque<Operation>,
+    /// At most one for each group.
+    held: Vec<Operation>,
+    held_bytes: usize,
     urgent: usize,
     urgent_bytes: usize,
     lazy: usize,
@@ -40,7 +51,7 @@ pub(super) struct Small {
 
 impl Small {
     pub(super) fn is_empty(&self) -> bool {
-        self.operations.is_empty()
+        self.operations.is_empty() && self.held.is_empty()
     }
 
     pub(super) fn heavy_bytes(&self) -> usize {
@@ -68,9 +79,41 @@ impl Small {
 
     pub(super) fn push(&mut self, operation: Operation) {
         if operation.is_lazy() {
+            self.lazy_since.get_or_insert_with(Instant::now);
+        }
+        if operation.may_be_held() {
+            return self.hold(operation);
+        }
+        if !operation.appends() {
+            self.release();
+        }
+        self.line_up(operation);
+    }
+
+    fn hold(&mut self, operation: Operation) {
+        self.held_bytes += operation.bytes;
+        let group = operation.group;
+        match self.held.iter_mut().find(|it| it.group == group) {
+            Some(earlier) => earlier.absorb(operation),
+            None => self.held.push(operation),
+        }
+        if self.held.len() >= HELD_GROUPS_MAX || self.held_bytes >= HELD_BYTES_MAX {
+            self.release();
+        }
+    }
+
+    /// Puts what is held into the line.
+    pub(super) fn release(&mut self) {
+        self.held_bytes = 0;
+        for operation in std::mem::take(&mut self.held) {
+            self.line_up(operation);
+        }
+    }
+
+    fn line_up(&mut self, operation: Operation) {
+        if operation.is_lazy() {
             self.lazy += 1;
             self.lazy_bytes += operation.bytes;
-            self.lazy_since.get_or_insert_with(Instant::now);
         } else {
             self.urgent += 1;
             self.urgent_bytes += operation.bytes;
@@ -83,6 +126,9 @@ impl Small {
 
     /// Moves operations into `batch`, up to about `bytes_max`.
     pub(super) fn take(&mut self, batch: &mut Vec<Operation>, bytes_max: usize) {
+        if self.urgent == 0 || self.lazy_since.is_some_and(|it| it.elapsed() >= HOLD) {
+            self.release();
+        }
         let (mut bytes, urgent) = (0, self.urgent);
         while let Some(next) = self.operations.pop_front() {
             bytes += next.bytes;
@@ -98,6 +144,7 @@ impl Small {
 
     /// Takes all operations of a group out.
     pub(super) fn take_of(&mut self, group: RaftGroupId) -> Vec<Operation> {
+        self.release();
         let is_of = |it: &Operation| it.group == Some(group);
         let mut taken = Vec::new();
         let mut from = 0;
@@ -113,7 +160,8 @@ impl Small {
         if operation.is_lazy() {
             self.lazy -= 1;
             self.lazy_bytes -= operation.bytes;
-            self.lazy_since.take_if(|_| self.lazy == 0);
+            self.lazy_since
+                .take_if(|_| self.lazy == 0 && self.held.is_empty());
         } else {
             self.urgent -= 1;
             self.urgent_bytes -= operation.bytes;

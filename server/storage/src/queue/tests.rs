@@ -6,7 +6,7 @@ use kelda_types::{LogIndex, RaftGroupId};
 use proptest::prelude::*;
 use tokio::{sync::watch, task::unconstrained};
 
-use super::small::LAZY_OPERATIONS_MAX;
+use super::small::{HOLD, LAZY_OPERATIONS_MAX, LINGER};
 use super::*;
 use crate::keys::Place;
 use crate::tail::RaftGroup;
@@ -30,7 +30,7 @@ fn submit(
         sequence,
         bytes,
         done: None,
-        _permit: unconstrained(queue.reserve(bytes))
+        permit: unconstrained(queue.reserve(bytes))
             .now_or_never()
             .unwrap()
             .unwrap(),
@@ -48,6 +48,18 @@ fn append(queue: &Queue, number: (u64, u64), bytes: usize) {
     submit(queue, number, Change::Append(vec![Arc::new(entry)]), bytes);
 }
 
+/// Its number stays in it when another absorbs it.
+fn apply(number: u64, may_be_held: bool) -> Change {
+    let applied = Box::new(Applied {
+        entries_without_rows: vec![LogIndex(number)],
+        ..Applied::default()
+    });
+    Change::Apply {
+        applied,
+        may_be_held,
+    }
+}
+
 fn deferred_purge() -> Change {
     Change::Purge {
         upto: crate::rows::decode_id(&[0; 24]).unwrap(),
@@ -58,7 +70,7 @@ fn deferred_purge() -> Change {
 
 fn push(queue: &Queue, lazy: bool) {
     let change = match lazy {
-        true => Change::Apply(Applied::default()),
+        true => apply(0, true),
         false => Change::Vote(Bytes::new()),
     };
     submit(queue, (1, 0), change, 10);
@@ -87,6 +99,22 @@ async fn a_lazy_operation_joins_the_next_urgent_one() {
     assert_eq!(take(&queue).0, 2);
 }
 
+#[tokio::test(start_paused = true)]
+async fn appends_overtake_applied_state_for_a_while_and_it_is_written_once() {
+    let queue = Queue::new(LARGE_BYTES);
+    let numbers = || Vec::from_iter(take_now(&queue, Lane::Small).iter().map(|it| it.sequence));
+    for number in [1, 3, 5] {
+        submit(&queue, (1, number), apply(number, true), 10);
+        append(&queue, (1, number + 1), 10);
+        assert_eq!(numbers(), [number + 1]);
+    }
+    tokio::time::advance(HOLD).await;
+    append(&queue, (1, 7), 10);
+    assert_eq!(numbers(), [7, 5]);
+    assert!(queue.lock().small.is_empty());
+    assert_eq!(queue.operations.available_permits(), OPERATIONS_MAX);
+}
+
 #[tokio::test]
 async fn a_lazy_operation_alone_waits_its_time_and_no_longer() {
     let queue = Queue::new(LARGE_BYTES);
@@ -111,8 +139,8 @@ async fn a_lazy_operation_wakes_a_writer_whose_timeout_is_far() {
 #[tokio::test]
 async fn many_lazy_operations_do_not_wait() {
     let queue = Queue::new(LARGE_BYTES);
-    for _ in 0..LAZY_OPERATIONS_MAX {
-        push(&queue, true);
+    for id in 1..=LAZY_OPERATIONS_MAX as u64 {
+        submit(&queue, (id, 0), apply(0, true), 10);
     }
     assert!(queue.lock().is_ready(Lane::Small));
     assert_eq!(take(&queue).0, LAZY_OPERATIONS_MAX);
@@ -212,7 +240,7 @@ fn medium_entries_fill_a_small_transaction_only_up_to_a_limit() {
 #[derive(Clone, Debug)]
 enum Event {
     Append(u64, usize),
-    Apply(u64),
+    Apply(u64, bool),
     Truncate(u64),
     DeferredPurge(u64),
     Flush(u64),
@@ -227,7 +255,8 @@ fn event() -> impl Strategy<Value = Event> {
     );
     prop_oneof![
         (group.clone(), bytes).prop_map(|(group, bytes)| Event::Append(group, bytes)),
-        group.clone().prop_map(Event::Apply),
+        (group.clone(), any::<bool>())
+            .prop_map(|(group, may_be_held)| Event::Apply(group, may_be_held)),
         group.clone().prop_map(Event::Truncate),
         group.clone().prop_map(Event::DeferredPurge),
         group.prop_map(Event::Flush),
@@ -238,7 +267,7 @@ fn event() -> impl Strategy<Value = Event> {
 
 proptest! {
     #[test]
-    fn each_group_keeps_its_order_and_its_lane_except_for_deferred_purges(events in proptest::collection::vec(event(), 0..80)) {
+    fn each_group_keeps_its_order_and_its_lane_except_for_deferred_purges_and_held_state(events in proptest::collection::vec(event(), 0..80)) {
         let queue = Queue::new(LARGE_BYTES);
         // For each group: the unfinished operations, with their events.
         let (mut submitted, mut open) = (0, [(); 4].map(|()| BTreeMap::new()));
@@ -253,7 +282,10 @@ proptest! {
             };
             match event {
                 Event::Append(group, bytes) => append(&queue, next(group), bytes),
-                Event::Apply(group) => submit(&queue, next(group), Change::Apply(Applied::default()), 10),
+                Event::Apply(group, may_be_held) => {
+                    let number = next(group);
+                    submit(&queue, number, apply(number.1, may_be_held), 10);
+                }
                 Event::Truncate(group) => submit(&queue, next(group), Change::Truncate(LogIndex(0)), 0),
                 Event::DeferredPurge(group) => submit(&queue, next(group), deferred_purge(), 0),
                 Event::Flush(group) => submit(&queue, next(group), None, 0),
@@ -264,9 +296,13 @@ proptest! {
                             prop_assert!(lane == Lane::Bulk || !operation.cuts() && operation.bytes < LARGE_BYTES);
                             let open = &mut open[operation.group.unwrap().0 as usize];
                             prop_assert!(open.remove(&operation.sequence).is_some());
+                            if let Some((_, Change::Apply { applied, .. })) = &operation.change {
+                                prop_assert!(applied.entries_without_rows.is_sorted());
+                                open.retain(|number, _| !applied.entries_without_rows.contains(&LogIndex(*number)));
+                            }
                             let mut overtaken = open.range(..operation.sequence);
                             let is_small_change = lane == Lane::Small && operation.change.is_some();
-                            let may_overtake = |it: &Event| matches!((it, is_small_change), (Event::Flush(_), _) | (Event::DeferredPurge(_), true));
+                            let may_overtake = |it: &Event| matches!((it, is_small_change), (Event::Flush(_), _) | (Event::DeferredPurge(_), true)) || matches!(it, Event::Apply(_, true)) && operation.appends();
                             prop_assert!(overtaken.all(|(_, it)| may_overtake(it)));
                         }
                         queue.finish(lane);

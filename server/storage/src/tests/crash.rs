@@ -1,5 +1,5 @@
 //! Power losses and failing disks at random moments. After each, each group must hold what it held after some prefix of
-//! its operations, and every acknowledged one lies in that prefix.
+//! its operations, and every acknowledged one lies in that prefix. Only appends may have overtaken applied state that was held.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -22,16 +22,23 @@ struct Life {
     history: Vec<Vec<Model>>,
     /// For each group: its operations up to this one are acknowledged.
     acknowledged: [usize; GROUPS as usize],
+    /// For each group: the operations and flushes that no applied state may stay behind.
+    barriers: [Vec<usize>; GROUPS as usize],
 }
 
 impl Life {
     /// The states that each group may have afterwards.
     fn possible(&self) -> Vec<Vec<Model>> {
         let of = |(at, from): (usize, &usize)| {
-            self.history[*from..]
-                .iter()
-                .map(|it| it[at].clone())
-                .collect()
+            let mut states = Vec::new();
+            for last in *from..self.history.len() {
+                let barrier = self.barriers[at].iter().rfind(|it| **it <= last);
+                for applied in &self.history[barrier.copied().unwrap_or(0)..=last] {
+                    states.push(self.history[last][at].with_applied_of(&applied[at]));
+                    states.dedup();
+                }
+            }
+            states
         };
         self.acknowledged.iter().enumerate().map(of).collect()
     }
@@ -53,6 +60,10 @@ impl Notifications {
     fn acknowledge_all(&self, operation: usize) {
         (0..GROUPS).for_each(|group| self.acknowledge(RaftGroupId(group), operation));
     }
+}
+
+fn may_be_held(group: RaftGroupId) -> bool {
+    group.0 == 1
 }
 
 /// Submits an operation without waiting for it. Operations that are slow to come back keep the order of submission,
@@ -81,7 +92,7 @@ async fn submit(
             return None;
         }
         Act::Apply(applied) => {
-            let _ = group.apply(applied).await;
+            let _ = group.save_applied(Box::new(applied), may_be_held(id)).await;
             return None;
         }
         Act::Vote(vote) => Box::pin(async move { group.save_vote(vote).await }),
@@ -137,6 +148,17 @@ fn noting(notifications: &Arc<Notifications>) -> Hooks {
     }
 }
 
+fn assert_possible(found: &[Model], possible: &[Vec<Model>]) {
+    for (found, possible) in found.iter().zip(possible) {
+        assert!(
+            possible.contains(found),
+            "found {found:#?} instead of one of {} states, the first being {:#?}",
+            possible.len(),
+            possible.first(),
+        );
+    }
+}
+
 /// Opens the disk, works until the fault, and comes back with what must be found.
 async fn live(
     disk: &Disk,
@@ -158,16 +180,9 @@ async fn live(
         assert!(disk.failed());
         return None;
     };
-    for (found, before) in found.iter().zip(before) {
-        assert!(
-            before.contains(found),
-            "found {found:#?} instead of one of {} states, the first being {:#?}",
-            before.len(),
-            before.first(),
-        );
-    }
+    assert_possible(&found, before);
     let mut history = vec![found];
-    let mut waiting = Vec::new();
+    let (mut waiting, mut barriers) = (Vec::new(), <[Vec<usize>; GROUPS as usize]>::default());
     for number in 1..=(10 + random.below(40) as usize) {
         let mut models = history[number - 1].clone();
         let at = random.below(GROUPS) as usize;
@@ -175,6 +190,9 @@ async fn live(
         let act = models[at].next(random, *serial);
         models[at].act(&act);
         let deletes = matches!(act, Act::Delete | Act::Empty(_));
+        let is_barrier =
+            !matches!(act, Act::Append(_) | Act::Apply(_)) || !may_be_held(RaftGroupId(at as u64));
+        barriers[at].extend(is_barrier.then_some(number));
         history.push(models);
         let group = storage.group(RaftGroupId(at as u64));
         waiting.extend(submit(&storage, group, act, number, notifications.clone()).await);
@@ -183,11 +201,10 @@ async fn live(
                 let _ = waiting.await;
             }
         }
-        if random.chance(10) && storage.flush().await.is_ok() {
+        let is_flushed = random.chance(10) && storage.flush().await.is_ok();
+        if random.chance(5) && storage.drop_caches().await.is_ok() || is_flushed {
             notifications.acknowledge_all(number);
-        }
-        if random.chance(5) && storage.drop_caches().await.is_ok() {
-            notifications.acknowledge_all(number);
+            barriers.iter_mut().for_each(|it| it.push(number));
         }
         if random.chance(3) {
             storage.reclaimed().await;
@@ -199,11 +216,11 @@ async fn live(
     for waiting in waiting {
         let _ = waiting.await;
     }
-    if random.chance(30) {
-        // Ended in order, unless the fault comes now.
-        if storage.close().await.is_ok() {
-            notifications.acknowledge_all(history.len() - 1);
-        }
+    // Ended in order, unless the fault comes now.
+    if random.chance(30) && storage.close().await.is_ok() {
+        let last = history.len() - 1;
+        notifications.acknowledge_all(last);
+        barriers.iter_mut().for_each(|it| it.push(last));
     }
     let acknowledged = notifications
         .acknowledged
@@ -213,6 +230,7 @@ async fn live(
     Some(Life {
         history,
         acknowledged,
+        barriers,
     })
 }
 

@@ -53,6 +53,16 @@ impl Model {
         rows.max(self.start())
     }
 
+    /// The same log with the applied state of another model.
+    pub(super) fn with_applied_of(&self, other: &Model) -> Model {
+        Model {
+            applied: other.applied.clone(),
+            state_rows: other.state_rows.clone(),
+            rows: other.rows.clone(),
+            ..self.clone()
+        }
+    }
+
     pub(super) fn act(&mut self, act: &Act) {
         match act {
             Act::Append(entries) => {

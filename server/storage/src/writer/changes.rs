@@ -40,7 +40,7 @@ pub(super) fn write(
         Change::Vote(vote) => write.put_meta(place, Meta::Vote, vote),
         Change::Truncate(from) => truncate(write, place, *from)?,
         Change::Purge { upto, snapshot, .. } => purge(write, place, *upto, snapshot)?,
-        Change::Apply(applied) => apply(write, place, applied)?,
+        Change::Apply { applied, .. } => apply(write, place, applied)?,
         Change::Install {
             applied,
             upto,
@@ -192,7 +192,11 @@ fn apply(write: &mut Transaction, place: Place, applied: &Applied) -> Result<(),
         return Ok(());
     }
     let mut digest = reader::digest(write, place, Meta::StateDigest)?;
-    for (name, value) in &applied.state_rows {
+    // Only the last value of a row counts.
+    let mut state_rows = Vec::from_iter(applied.state_rows.iter().rev());
+    state_rows.sort_by_key(|(name, _)| name);
+    state_rows.dedup_by_key(|(name, _)| name);
+    for (name, value) in state_rows {
         let key = keys::state(place, name);
         if let Some(old) = backend::get(write, Table::State, &key)? {
             digest.remove(&old);

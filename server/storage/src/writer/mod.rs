@@ -2,7 +2,7 @@
 //!
 //! Nothing else writes. One thread makes the small transactions, and never writes a volume. The other writes bulk, and does
 //! the [upkeep](upkeep) of the files. The operations of a group reach the disk in the order of the queue, except for
-//! deferred purges. Their callbacks fire in that order, after the commit. An error ends it all: nothing is acknowledged after it
+//! deferred purges and held state. Their callbacks fire in that order, after the commit. An error ends it all: nothing is acknowledged after it
 //! is reported.
 
 mod apart;
@@ -239,7 +239,8 @@ fn finish(operation: Operation, recency: &mut Recency) {
     if let Some((group, change)) = &operation.change {
         group.with(|tail| tail.durable(operation.sequence));
         match change {
-            Change::Append(_) | Change::Apply(_) => recency.touch(group),
+            Change::Append(_) => recency.touch(group),
+            Change::Apply { .. } => group.with(|tail| tail.saved(operation.sequence)),
             Change::Delete { .. } => {
                 recency.forget(group.id);
                 group.go();
