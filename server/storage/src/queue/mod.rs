@@ -8,6 +8,7 @@
 //! to sleep on while only *lazy* operations wait, until an urgent one comes or the oldest lazy one has waited
 //! [`LAZY_WAIT`]. A lazy operation thus costs no commit of its own while the writer is busy.
 
+mod anticipation;
 mod backlogs;
 mod operation;
 mod small;
@@ -26,7 +27,7 @@ use super::Error;
 use super::directory::{PAGE_BYTES, Pacer, Patience};
 use backlogs::Backlogs;
 pub(super) use operation::{Change, Operation};
-use small::{LAZY_WAIT, LINGER, Small};
+use small::{LAZY_WAIT, Small};
 
 /// Bytes of operations in one transaction, about.
 const TRANSACTION_BYTES: usize = 8 << 20;
@@ -145,7 +146,7 @@ impl Waiting {
     }
 
     fn is_full(&self) -> bool {
-        self.small.is_full() || self.closed.is_some()
+        self.small.lingers_until(Instant::now).is_none() || self.closed.is_some()
     }
 }
 
@@ -241,12 +242,14 @@ impl Queue {
             waiting.nudged = false;
             return Taken::Some;
         }
-        let mut lingers_until = None;
-        while !waiting.is_full() && left() != Some(Duration::ZERO) {
-            let now = Instant::now();
-            let left = lingers_until
-                .get_or_insert(now + LINGER)
-                .saturating_duration_since(now);
+        let mut since = None;
+        while waiting.closed.is_none()
+            && left() != Some(Duration::ZERO)
+            && let Some(until) = waiting
+                .small
+                .lingers_until(|| *since.get_or_insert_with(Instant::now))
+        {
+            let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 break;
             }
@@ -254,6 +257,11 @@ impl Queue {
         }
         waiting.take_small(batch);
         Taken::Some
+    }
+
+    /// Notes how long the sync of a small transaction took, before its callbacks are called.
+    pub(super) fn synced(&self, duration: Duration) {
+        self.lock().small.anticipation.commit(duration);
     }
 
     /// Notes that all callbacks of a lane's transaction have been called, so the other lane may go on with its groups.

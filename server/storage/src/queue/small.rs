@@ -10,7 +10,7 @@ use kelda_types::RaftGroupId;
 // Stands still where a simulation stops it.
 use tokio::time::Instant;
 
-use super::Operation;
+use super::{Operation, anticipation::Anticipation};
 
 /// Longest time that a lazy operation waits for company.
 pub(super) const LAZY_WAIT: Duration = Duration::from_millis(100);
@@ -47,6 +47,7 @@ pub(super) struct Small {
     taken: usize,
     /// When the oldest lazy operation came.
     lazy_since: Option<Instant>,
+    pub(super) anticipation: Anticipation,
 }
 
 impl Small {
@@ -58,11 +59,15 @@ impl Small {
         self.heavy_bytes
     }
 
-    /// Whether a commit of what waits would be about as full as the last one, or full enough.
-    pub(super) fn is_full(&self) -> bool {
-        self.taken < LINGER_OPERATIONS_MIN
-            || self.urgent >= self.taken - self.taken / 4
-            || self.urgent_bytes + self.lazy_bytes >= LINGER_BYTES_MAX
+    /// Until when a commit that became ready at `since` should wait for more operations.
+    pub(super) fn lingers_until(&self, since: impl FnOnce() -> Instant) -> Option<Instant> {
+        if self.urgent_bytes + self.lazy_bytes >= LINGER_BYTES_MAX {
+            None
+        } else if self.taken < LINGER_OPERATIONS_MIN || self.urgent >= self.taken - self.taken / 4 {
+            self.anticipation.until()
+        } else {
+            Some(since() + LINGER)
+        }
     }
 
     pub(super) fn is_ready(&self) -> bool {
@@ -84,8 +89,9 @@ impl Small {
         if operation.may_be_held() {
             return self.hold(operation);
         }
-        if !operation.appends() {
-            self.release();
+        match operation.group.filter(|_| operation.appends()) {
+            Some(group) => self.anticipation.append(group),
+            None => self.release(),
         }
         self.line_up(operation);
     }

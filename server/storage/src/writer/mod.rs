@@ -210,6 +210,9 @@ impl Writer {
         }
         report.duration = started.elapsed();
         report.sync_duration = take_sync_time();
+        if lane == Lane::Small {
+            self.shared.queue.synced(report.sync_duration);
+        }
         common.set_commit_sequence(self.number, self.shared.backend.commit_sequence());
         report.commit_sequence = common.commit_sequence();
         self.pace.locked().wrote(report.bytes);
