@@ -277,7 +277,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let left = self.ends().left;
         let stored = encode::encode_vote(vote, left);
-        self.store.save_vote(stored).await?;
+        // The rare writes are boxed, because openraft moves a future that has them all for each of its commands.
+        self.store.save_vote(stored).boxed().await?;
         self.ends().vote = Some(*vote);
         self.observer.voted(vote);
         Ok(())
@@ -317,7 +318,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         let from = last.map_or(0, |id| id.index + 1);
-        self.store.truncate(LogIndex(from)).await?;
+        self.store.truncate(LogIndex(from)).boxed().await?;
         let mut ends = self.ends();
         ends.truncations += 1;
         ends.last = ends.last.min(last.or(ends.purged));
@@ -337,7 +338,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.ends().purged = Some(upto);
         // Raft takes no entries until this returns, so `Group::purge` waits for the disk instead.
         let last = encode::entry_id(&upto);
-        self.store.start_purge(last, snapshot).await?;
+        self.store.start_purge(last, snapshot).boxed().await?;
         let mut ends = self.ends();
         ends.last = ends.last.max(Some(upto));
         Ok(())

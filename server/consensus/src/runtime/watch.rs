@@ -3,17 +3,22 @@
 //! That of Tokio has eight, for values that thousands of tasks watch, and each send locks them all. openraft sends about a dozen
 //! times for each entry, and hardly anybody waits.
 
-use std::sync::{
-    Arc, RwLock, RwLockReadGuard,
-    atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst},
+use std::{
+    future::poll_fn,
+    sync::{
+        Arc, Mutex, RwLock, RwLockReadGuard,
+        atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst},
+    },
+    task::{Context, Poll, Waker, ready},
 };
 
-use kelda_types::lock::Shared as _;
+use kelda_types::lock::{Locked as _, Shared as _};
 use openraft::{
     OptionalSend, OptionalSync,
     async_runtime::watch::{RecvError, SendError, Watch, WatchReceiver, WatchSender},
 };
-use tokio::{sync::Notify, task::coop::cooperative};
+use slab::Slab;
+use tokio::task::coop::poll_proceed;
 
 /// See the module.
 pub(crate) struct Unsharded;
@@ -24,7 +29,15 @@ struct Shared<T> {
     version: AtomicU64,
     senders: AtomicUsize,
     receivers: AtomicUsize,
-    changed: Notify,
+    waiting: Mutex<Waiting>,
+}
+
+/// A receiver stays in it until the next send, so that a loop which waits again and again need not enter and leave.
+#[derive(Default)]
+struct Waiting {
+    wakers: Slab<Waker>,
+    /// It rises whenever all are woken, which voids their keys.
+    round: u64,
 }
 
 pub(crate) struct Sender<T>(Arc<Shared<T>>);
@@ -32,6 +45,21 @@ pub(crate) struct Sender<T>(Arc<Shared<T>>);
 pub(crate) struct Receiver<T> {
     shared: Arc<Shared<T>>,
     seen: u64,
+    /// Its round and key in [`Waiting`].
+    place: Option<(u64, usize)>,
+}
+
+impl<T> Shared<T> {
+    fn wake_all(&self) {
+        let mut waiting = self.waiting.locked();
+        if waiting.wakers.is_empty() {
+            return;
+        }
+        waiting.round += 1;
+        let wakers = std::mem::take(&mut waiting.wakers);
+        drop(waiting);
+        wakers.into_iter().for_each(|(_, it)| it.wake());
+    }
 }
 
 impl Watch for Unsharded {
@@ -45,7 +73,7 @@ impl Watch for Unsharded {
             version: AtomicU64::new(0),
             senders: AtomicUsize::new(1),
             receivers: AtomicUsize::new(0),
-            changed: Notify::new(),
+            waiting: Mutex::default(),
         }));
         let receiver = sender.subscribe();
         (sender, receiver)
@@ -71,7 +99,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<Unsharded, T> for Sender<T> {
         if is_modified {
             self.0.version.fetch_add(1, SeqCst);
             drop(value);
-            self.0.changed.notify_waiters();
+            self.0.wake_all();
         }
         is_modified
     }
@@ -95,7 +123,7 @@ impl<T> Clone for Sender<T> {
 impl<T> Drop for Sender<T> {
     fn drop(&mut self) {
         if self.0.senders.fetch_sub(1, SeqCst) == 1 {
-            self.0.changed.notify_waiters();
+            self.0.wake_all();
         }
     }
 }
@@ -104,29 +132,40 @@ impl<T> Receiver<T> {
     fn new(shared: &Arc<Shared<T>>, seen: u64) -> Self {
         shared.receivers.fetch_add(1, SeqCst);
         let shared = Arc::clone(shared);
-        Self { shared, seen }
+        Self {
+            shared,
+            seen,
+            place: None,
+        }
+    }
+
+    fn poll_changed(&mut self, context: &mut Context<'_>) -> Poll<Result<(), RecvError>> {
+        // A sender takes this lock after its change. So either the change shows below, or the sender finds the waker.
+        let mut waiting = self.shared.waiting.locked();
+        // Before the version, so that the last value is never missed.
+        let is_closed = self.shared.senders.load(SeqCst) == 0;
+        let version = self.shared.version.load(SeqCst);
+        if version == self.seen && !is_closed {
+            match self.place.filter(|(round, _)| *round == waiting.round) {
+                Some((_, key)) => waiting.wakers[key].clone_from(context.waker()),
+                None => {
+                    let key = waiting.wakers.insert(context.waker().clone());
+                    self.place = Some((waiting.round, key));
+                }
+            }
+            return Poll::Pending;
+        }
+        drop(waiting);
+        // A task that always finds a change must still let the others run.
+        ready!(poll_proceed(context)).made_progress();
+        let has_changed = std::mem::replace(&mut self.seen, version) != version;
+        Poll::Ready(has_changed.then_some(()).ok_or(RecvError(())))
     }
 }
 
 impl<T: OptionalSend + OptionalSync> WatchReceiver<Unsharded, T> for Receiver<T> {
     fn changed(&mut self) -> impl Future<Output = Result<(), RecvError>> + Send {
-        // A task that always finds a change must still let the others run.
-        cooperative(async {
-            loop {
-                // It hears of every send from here on, even before it is polled.
-                let changed = self.shared.changed.notified();
-                // Before the version, so that the last value is never missed.
-                let is_closed = self.shared.senders.load(SeqCst) == 0;
-                let version = self.shared.version.load(SeqCst);
-                if std::mem::replace(&mut self.seen, version) != version {
-                    return Ok(());
-                }
-                if is_closed {
-                    return Err(RecvError(()));
-                }
-                changed.await;
-            }
-        })
+        poll_fn(|context| self.poll_changed(context))
     }
 
     fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
@@ -149,12 +188,18 @@ impl<T> Clone for Receiver<T> {
 impl<T> Drop for Receiver<T> {
     fn drop(&mut self) {
         self.shared.receivers.fetch_sub(1, SeqCst);
+        if let Some((round, key)) = self.place {
+            let mut waiting = self.shared.waiting.locked();
+            if round == waiting.round {
+                waiting.wakers.remove(key);
+            }
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use futures::executor::block_on;
+    use futures::{FutureExt as _, executor::block_on};
 
     use super::*;
     use crate::runtime::Lean;
@@ -178,6 +223,23 @@ mod tests {
         Suite::test_watch_subscribe().await;
         Suite::test_watch_send_if_different().await;
         Suite::test_watch_send_if_greater().await;
+    }
+
+    #[test]
+    fn a_receiver_has_one_place_however_often_it_waits_and_none_after_its_end() {
+        let (sender, mut receiver) = Unsharded::channel(0);
+        let waiting = || sender.0.waiting.locked().wakers.len();
+        let mut other = receiver.clone();
+        assert!(other.changed().now_or_never().is_none());
+        sender.send(1).unwrap();
+        for is_new in [true, false, false] {
+            assert_eq!(receiver.changed().now_or_never().is_some(), is_new);
+        }
+        // Its key is of the round before, and now belongs to the first.
+        drop(other);
+        assert_eq!(waiting(), 1);
+        drop(receiver);
+        assert_eq!(waiting(), 0);
     }
 
     #[test]
