@@ -15,10 +15,11 @@ use hyper_util::{
     server::conn::auto,
 };
 use kelda_admission::is_unread;
+use kelda_task::when_woken;
 use pin_project_lite::pin_project;
 use tokio::{
     net::TcpStream,
-    sync::mpsc,
+    sync::{Notify, mpsc},
     time::{Instant, Sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -142,17 +143,16 @@ async fn serve_one<S>(
     let mut revoked = pin!(transport.revoked(&connection));
     // None loses anything: the connection is served on below, or has ended.
     let leave_max = tokio::select! {
+        biased;
+        leave_max = when_woken(time_to_leave(&stopping, &connection.leave, &mut revoked)) => leave_max,
         served = tcp.during(serving.as_mut()) => {
             if let Err(error) = served {
                 tracing::debug!(%error, "a connection failed");
             }
-            return;
+            None
         }
-        // Whoever stops the server decides how long it waits.
-        () = stopping.cancelled() => Duration::MAX,
-        () = connection.leave.notified() => LEAVE_MAX,
-        () = &mut revoked => return,
     };
+    let Some(leave_max) = leave_max else { return };
     serving.as_mut().graceful_shutdown();
     // A call may have come at the same moment.
     let leaving = async {
@@ -161,6 +161,20 @@ async fn serve_one<S>(
     tokio::select! {
         () = leaving => {}
         () = revoked => {}
+    }
+}
+
+/// Waits until a connection is to go, and says how long that may take. One whose certificate is revoked gets no time.
+async fn time_to_leave(
+    stopping: &CancellationToken,
+    leave: &Notify,
+    revoked: impl Future<Output = ()>,
+) -> Option<Duration> {
+    tokio::select! {
+        // Whoever stops the server decides how long it waits.
+        () = stopping.cancelled() => Some(Duration::MAX),
+        () = leave.notified() => Some(LEAVE_MAX),
+        () = revoked => None,
     }
 }
 

@@ -12,7 +12,10 @@ use std::{
     pin::Pin,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{
+            AtomicBool,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
     task::{Context, Poll, Wake, Waker},
     time::Duration,
@@ -200,6 +203,7 @@ pub(super) struct CountedBody<B> {
 struct Refill {
     unread: Arc<Unread>,
     is_empty: AtomicBool,
+    is_woken: AtomicBool,
     reader: AtomicWaker,
 }
 
@@ -214,6 +218,7 @@ impl Refill {
 impl Wake for Refill {
     fn wake(self: Arc<Self>) {
         self.may_have_bytes();
+        self.is_woken.store(true, SeqCst);
         self.reader.wake();
     }
 }
@@ -271,12 +276,17 @@ impl<B: Body<Data = Bytes> + Unpin> Body for CountedBody<B> {
                 let refill = Arc::new(Refill {
                     unread: Arc::clone(unread),
                     is_empty: AtomicBool::new(false),
+                    is_woken: AtomicBool::new(false),
                     reader: AtomicWaker::new(),
                 });
                 (Arc::clone(&refill), refill.into())
             });
-            refill.may_have_bytes();
             refill.reader.register(cx.waker());
+            // Its reader mostly wakes up for something else.
+            if !refill.is_woken.swap(false, SeqCst) && refill.is_empty.load(Relaxed) {
+                return Poll::Pending;
+            }
+            refill.may_have_bytes();
             polled = body.poll_frame(&mut Context::from_waker(waker));
             // The connection runs on this thread, so no bytes can come in between.
             refill.is_empty.store(polled.is_pending(), Relaxed);

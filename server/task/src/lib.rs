@@ -1,7 +1,9 @@
-//! Tasks with a result.
+//! Tasks with a result, and a [`WakeFlag`] for tasks that wait for many things.
 //!
 //! The compiler builds Tokio's harness four times for each type of future, and twice for each blocking closure. Here the work and
 //! its result are boxed, so all callers share one. A task without a result needs only `.boxed()` for that.
+
+mod wake_flag;
 
 use std::{
     any::Any,
@@ -15,6 +17,7 @@ use tokio::{
     runtime::Handle,
     task::{JoinError, JoinHandle},
 };
+pub use wake_flag::{WakeFlag, when_woken};
 
 type Output = Box<dyn Any + Send>;
 

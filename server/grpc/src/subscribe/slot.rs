@@ -2,43 +2,23 @@
 
 use std::{
     future::poll_fn,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::SeqCst},
-    },
-    task::{Context, Poll, ready},
+    task::{Poll, ready},
 };
 
-use futures::{
-    FutureExt as _,
-    future::BoxFuture,
-    task::{ArcWake, AtomicWaker, waker_ref},
-};
+use futures::{FutureExt as _, future::BoxFuture};
+use kelda_task::WakeFlag;
 
-/// See the module. A `FuturesUnordered` would not do: it wakes its task again whenever it has polled all its futures.
+/// See the module.
 pub(super) struct Slot<T> {
     work: Option<BoxFuture<'static, T>>,
-    waker: Arc<FlagWaker>,
-}
-
-#[derive(Default)]
-struct FlagWaker {
-    is_woken: AtomicBool,
-    task: AtomicWaker,
-}
-
-impl ArcWake for FlagWaker {
-    fn wake_by_ref(waker: &Arc<Self>) {
-        waker.is_woken.store(true, SeqCst);
-        waker.task.wake();
-    }
+    flag: WakeFlag,
 }
 
 impl<T> Default for Slot<T> {
     fn default() -> Self {
         Self {
             work: None,
-            waker: Arc::default(),
+            flag: WakeFlag::default(),
         }
     }
 }
@@ -51,7 +31,7 @@ impl<T> Slot<T> {
     /// Drops the work that was under way.
     pub(super) fn start(&mut self, work: impl Future<Output = T> + Send + 'static) {
         self.work = Some(work.boxed());
-        self.waker.is_woken.store(true, SeqCst);
+        self.flag.set();
     }
 
     /// Waits for the work; without any, for ever. Safe to cancel.
@@ -60,12 +40,7 @@ impl<T> Slot<T> {
             let Some(work) = &mut self.work else {
                 return Poll::Pending;
             };
-            // Before the flag is read, so that no wake-up falls between the two.
-            self.waker.task.register(context.waker());
-            if !self.waker.is_woken.swap(false, SeqCst) {
-                return Poll::Pending;
-            }
-            let done = ready!(work.poll_unpin(&mut Context::from_waker(&waker_ref(&self.waker))));
+            let done = ready!(self.flag.poll(context, |it| work.poll_unpin(it)));
             self.work = None;
             Poll::Ready(done)
         })

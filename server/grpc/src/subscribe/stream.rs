@@ -12,6 +12,7 @@ use kelda_proto::{
         SubscribeRequest, ThrottleReason, subscribe_request::Message, subscribe_response::Event,
     },
 };
+use kelda_task::when_woken;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -135,8 +136,8 @@ impl Stream {
         // All that is under way is kept in `self`.
         let end = tokio::select! {
             Err(end) = self.serve(sender) => end,
-            () = sender.closed() => End::Gone,
-            () = stopping.cancelled() => {
+            () = when_woken(sender.closed()) => End::Gone,
+            () = when_woken(stopping.cancelled()) => {
                 self.outbox.add(Event::Drain(SubscribeDrain { retry_after_ms: milliseconds(DRAIN_RETRY_AFTER) }));
                 Error::NotReady.into()
             }

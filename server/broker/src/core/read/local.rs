@@ -176,6 +176,7 @@ impl LocalReader {
         let stopped = &mut self.stopped;
         // All only watch: dropping them loses nothing.
         tokio::select! {
+            biased;
             changed = view.wait_for(|view| more.is_there(log::bounds(view))) => {
                 changed.map(|view| log::bounds(&view)).map_err(|_| Error::NotReady)
             }

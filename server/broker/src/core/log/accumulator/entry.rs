@@ -280,6 +280,7 @@ pub(super) async fn respond(
     (raft_group, topic): (&Group, TopicId),
     proposal: Proposal,
     batches: Vec<Proposed>,
+    _span: Span,
 ) -> End {
     let outcomes = match reply(raft_group, proposal).await {
         Ok(Reply::Partition(outcomes)) => outcomes,

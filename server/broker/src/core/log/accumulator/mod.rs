@@ -6,16 +6,18 @@
 //! A task runs only while there is something to propose. What the group refuses, since
 //! this node does not lead it any more, is forwarded in order. The steps of transactions take the same way, in entries of their own.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::{
+    future::poll_fn,
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
+    task::Poll,
+};
 
 use entry::{End, Entry};
-use futures::{
-    FutureExt as _,
-    stream::{FuturesUnordered, StreamExt},
-};
+use futures::{FutureExt as _, future::BoxFuture};
 use kelda_consensus::{PartitionGroup, PartitionView, ProposeError};
 use kelda_machine::times;
 use kelda_proto::internal::v1::{PartitionCommand, partition_command::Command};
+use kelda_task::when_woken;
 use kelda_types::lock::Locked as _;
 use queue::{Queue, Queued, Round, Taken};
 use refusals::Refusals;
@@ -143,7 +145,7 @@ impl Inner {
 
     /// Proposes entries until nothing waits and nothing is on its way.
     async fn propose_all(self: Arc<Self>, fallback: Arc<impl Fallback>) {
-        let mut in_flight = FuturesUnordered::new();
+        let mut in_flight = Vec::new();
         let mut refusals = Refusals::default();
         loop {
             let mut is_blocked = false;
@@ -170,9 +172,7 @@ impl Inner {
                         let number = refusals.next_number();
                         match self.propose(taken, &view).await {
                             Ok(None) => {}
-                            Ok(Some(end)) => {
-                                in_flight.push(end.map(move |it| Some((number, it))).left_future());
-                            }
+                            Ok(Some(end)) => in_flight.push((Some(number), end)),
                             Err(end) => refusals.note(&self.queue, number, end),
                         }
                     }
@@ -180,7 +180,8 @@ impl Inner {
                 // After the batches, whose conditions were checked without these publishes.
                 if !steps.is_empty() {
                     let answering = self.propose_steps(steps).boxed().await;
-                    in_flight.push(answering.map(|()| None).right_future());
+                    let end = answering.map(|()| End::Answered(Vec::new()));
+                    in_flight.push((None, when_woken(end).boxed()));
                 }
             }
             if in_flight.is_empty() {
@@ -196,7 +197,8 @@ impl Inner {
             }
             // Both are safe to cancel: a notification that is not taken stays, and so does an unfinished proposal.
             tokio::select! {
-                Some(ended) = in_flight.next() => if let Some((number, end)) = ended {
+                biased;
+                (number, end) = next_end(&mut in_flight) => if let Some(number) = number {
                     refusals.note(&self.queue, number, end);
                 },
                 () = self.more.notified() => {}
@@ -209,7 +211,7 @@ impl Inner {
         &'a self,
         mut taken: Taken,
         view: &PartitionView,
-    ) -> Result<Option<impl Future<Output = End> + use<'a>>, End> {
+    ) -> Result<Option<BoxFuture<'a, End>>, End> {
         if taken.batches.iter().any(Pending::is_conditional) {
             if !self.raft_group.group().confirm_lead().boxed().await {
                 let error = ProposeError::NotLeader { leader: None };
@@ -239,10 +241,10 @@ impl Inner {
         let proposing = self.raft_group.propose_in(term, &command, parts);
         let partition = (self.raft_group.group(), self.key.topic_id);
         match span.trace().within(proposing).await {
-            Ok(proposal) => Ok(Some(async move {
-                let _span = span;
-                entry::respond(partition, proposal, batches).await
-            })),
+            Ok(proposal) => {
+                let end = entry::respond(partition, proposal, batches, span);
+                Ok(Some(when_woken(end).boxed()))
+            }
             Err(error) => Err(entry::fail(batches, &error)),
         }
     }
@@ -279,6 +281,18 @@ impl Inner {
             times::next(view.append_time_ms.max(queue.last_append_time_ms), now_ms);
         queue.last_append_time_ms
     }
+}
+
+/// Waits for one of the few entries on their way, and takes it out.
+fn next_end<T>(in_flight: &mut Vec<(T, BoxFuture<'_, End>)>) -> impl Future<Output = (T, End)> {
+    poll_fn(|context| {
+        for at in 0..in_flight.len() {
+            if let Poll::Ready(end) = in_flight[at].1.poll_unpin(context) {
+                return Poll::Ready((in_flight.remove(at).0, end));
+            }
+        }
+        Poll::Pending
+    })
 }
 
 #[cfg(test)]

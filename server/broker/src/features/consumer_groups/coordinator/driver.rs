@@ -2,8 +2,9 @@
 //!
 //! It responds in order, and only after the commit. All that changes while no write may begin goes into the next, each row once.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{future::poll_fn, pin::pin, sync::Arc, time::Duration};
 
+use futures::{StreamExt as _, stream};
 use kelda_machine::{
     catalog::Catalog,
     consumer_group::{ConsumerGroup, Now},
@@ -11,6 +12,7 @@ use kelda_machine::{
     recovery::recoveries_before,
 };
 use kelda_proto::{internal::v1::TableWrite, v1::GroupCounts};
+use kelda_task::{WakeFlag, when_woken};
 use kelda_types::lock::Locked as _;
 use tokio::time::{Instant, sleep_until};
 
@@ -65,7 +67,7 @@ pub(super) async fn drive(tenure: Arc<Tenure>, running: Arc<Running>) {
     // Biased: a task that starts after its tenure has ended writes nothing. What is dropped is loaded again.
     let error = tokio::select! {
         biased;
-        () = tenure.ended.cancelled() => ASK_AGAIN,
+        () = when_woken(tenure.ended.cancelled()) => ASK_AGAIN,
         ended = run(&tenure, &running) => ended.err().unwrap_or(ASK_AGAIN),
     };
     ending.error.replace(error);
@@ -138,7 +140,10 @@ impl<'a> Driver<'a> {
     /// Runs until the consumer group is idle.
     async fn run(&mut self) -> Result<(), Error> {
         let running = self.running;
-        let mut catalog = running.context.catalog.watch();
+        let changes = stream::unfold(running.context.catalog.watch(), async |mut catalog| {
+            catalog.changed().await.ok().map(|()| ((), catalog))
+        });
+        let (mut changes, has_change) = (pin!(changes.fuse()), WakeFlag::default());
         let mut idle_at = Instant::now() + IDLE;
         let mut timer = pin!(sleep_until(idle_at));
         loop {
@@ -174,7 +179,7 @@ impl<'a> Driver<'a> {
                 }
                 () = self.feed.next() => {}
                 () = running.work.notified() => idle_at = Instant::now() + IDLE,
-                Ok(()) = catalog.changed() => {}
+                Some(()) = poll_fn(|it| has_change.poll(it, |it| changes.poll_next_unpin(it))) => {}
                 () = &mut timer => if Instant::now() >= idle_at {
                     if self.retire() {
                         return Ok(());
