@@ -26,6 +26,8 @@ use super::{measured::refusal, status::trailers};
 
 /// Bytes before each message: a flag and the length.
 pub(super) const PREFIX_BYTES: usize = 5;
+/// A message up to this size may be copied together with its prefix, and so before a quota has admitted it.
+const SHORT_BYTES_MAX: usize = 4 << 10;
 
 /// tonic's part of a call that a raw handler serves.
 pub(super) fn grpc<C: Codec>(codec: C) -> Grpc<C> {
@@ -105,6 +107,11 @@ impl Requests {
                     None => return Err(undecodable("it ends in a message").into_status()),
                 }
             }
+            // A short message that has come whole gets its buffer once, and not first one for its prefix.
+            let whole = length(&self.rest).map(|it| PREFIX_BYTES + it);
+            let whole = whole
+                .filter(|it| self.begun.is_empty() && *it <= self.rest.len().min(SHORT_BYTES_MAX));
+            let missing = whole.unwrap_or(missing);
             let came = self.rest.split_to(missing.min(self.rest.len()));
             self.begun.extend(&came, self.begun.len() + missing);
         }

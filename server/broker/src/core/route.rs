@@ -17,7 +17,7 @@ use kelda_machine::{catalog::Topic, consumer_group::PartitionId};
 use kelda_types::{NodeId, PartitionNumber, RaftGroupId, TopicId, lock::Locked as _};
 use tokio::{
     task::coop::consume_budget,
-    time::{Instant, sleep, timeout},
+    time::{Instant, error::Elapsed, sleep, timeout},
 };
 
 use super::{
@@ -247,21 +247,8 @@ impl Router {
                     response => return response,
                 },
                 Place::There(node) => {
-                    let response = match peer_client(&self.raft_groups, node) {
-                        // Either may be dropped: the leader may be asked twice.
-                        Ok(client) => tokio::select! {
-                            response = timeout(call.wait_max() + ROUTE_TIMEOUT, call.remote(client)) => response,
-                            () = self.succeeded(topic, number, node) => {
-                                Ok(Err(CallError::Lost("another node leads now".to_owned())))
-                            }
-                            // Without a replica here nobody tells who leads by now.
-                            () = self.raft_groups.lose(node) => {
-                                Ok(Err(CallError::Lost("the node is silent".to_owned())))
-                            }
-                        },
-                        Err(error) => Ok(Err(error)),
-                    };
-                    match response {
+                    // Boxed, so that a call on this node does not move its large future.
+                    match self.call_node(node, call).boxed().await {
                         Ok(Ok(Err(error))) => match not_leader(&error) {
                             Some(leader) => {
                                 deadline += polled();
@@ -290,6 +277,29 @@ impl Router {
                 });
             }
             sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn call_node<C: LeaderCall>(
+        &self,
+        node: NodeId,
+        call: &C,
+    ) -> Result<Result<Result<C::Response, Error>, CallError>, Elapsed> {
+        let (topic, number) = call.partition();
+        let client = match peer_client(&self.raft_groups, node) {
+            Ok(client) => client,
+            Err(error) => return Ok(Err(error)),
+        };
+        // Either may be dropped: the leader may be asked twice.
+        tokio::select! {
+            response = timeout(call.wait_max() + ROUTE_TIMEOUT, call.remote(client)) => response,
+            () = self.succeeded(topic, number, node) => {
+                Ok(Err(CallError::Lost("another node leads now".to_owned())))
+            }
+            // Without a replica here nobody tells who leads by now.
+            () = self.raft_groups.lose(node) => {
+                Ok(Err(CallError::Lost("the node is silent".to_owned())))
+            }
         }
     }
 

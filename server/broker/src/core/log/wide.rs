@@ -72,7 +72,8 @@ impl Pace<'_> {
         F: Future<Output = ()> + Send + 'static,
     {
         let Self::Paced(Pacer(permits), hold_max) = self else {
-            runtime.spawn(make());
+            // Boxed, because Tokio moves a task several times before it runs.
+            runtime.spawn(make().boxed());
             return;
         };
         let permits = Arc::clone(permits);
