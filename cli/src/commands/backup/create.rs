@@ -14,12 +14,14 @@ use crate::{
 };
 
 const SEGMENT_BYTES: u64 = 8 << 20;
+/// A backup with `--rate` is in no hurry, and often shares its machine with a node.
+const PACED_NICENESS: i32 = 10;
 
 /// Back up the topics, records, consumer groups, schedules, quotas, tokens and grants of a running cluster
 ///
 /// It is of one moment, and has each transaction whole. It copies only the records that the location lacks, so it also resumes a
 /// run that was killed. If retention overtakes it, records are damaged, or it finds no such moment, it saves the rest and exits
-/// with 6.
+/// with 6. With --rate, it runs at a lower CPU priority.
 ///
 /// JSON: the fields of backup list, copied_bytes, skipped_topics, access_skipped (null, auth_off or refused),
 /// other_cluster_backup, gone_back_topics, replaced_archived_objects, schedules_unavailable, no_cut (null, old_nodes, refused,
@@ -51,6 +53,10 @@ pub(crate) struct Create {
 
 impl Create {
     pub(super) async fn run(self, options: &ClientOptions) -> Result<(), Failure> {
+        if self.limit.rate.is_some() {
+            // If the system refuses, the backup only keeps the usual priority.
+            let _ = rustix::process::nice(PACED_NICENESS);
+        }
         let client = connect(options).await?;
         let store = self.store.open_or_create()?;
         // A kill costs the segments that are being filled.
