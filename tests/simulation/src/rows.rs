@@ -130,11 +130,23 @@ pub(crate) fn damage(image: &mut Image, group: RaftGroupId, random: &mut Random)
     let first = random.below(TABLES.len() as u64) as usize;
     // Not each of them has rows of the group.
     let mut tables = TABLES.iter().cycle().skip(first).take(TABLES.len());
-    let row = tables.find_map(|table| flip(&disk, table, &place, random));
+    let found = tables.find_map(|table| Some((*table, flip(&disk, table, &place, random)?)));
+    let (table, row) = found.expect("the group has its place from one of them");
     *image = disk.after_kill();
     // A start would take the row from there.
     image.remove("kelda.mirror.redb");
-    row.expect("the group has its place from one of them")
+    if table == "offsets" {
+        // redb has put the changed row into a new leaf, and a read would take the sound one from the old leaf.
+        erase(image.get_mut(&row.file).expect(WELL), &row.value);
+    }
+    format!("row {:?} of {table}", row.key)
+}
+
+/// Zeroes each copy of a sealed value.
+fn erase(file: &mut [u8], value: &[u8]) {
+    while let Some(at) = file.windows(value.len()).position(|it| it == value) {
+        file[at..][..value.len()].fill(0);
+    }
 }
 
 fn definition(table: &str) -> TableDefinition<'_, &'static [u8], &'static [u8]> {
@@ -193,8 +205,8 @@ fn live_rows(disk: &Disk, table: &str, place: &[u8]) -> Vec<Row> {
     found
 }
 
-/// Flips a bit in a row at this place, if the table has one there.
-fn flip(disk: &Disk, table: &str, place: &[u8], random: &mut Random) -> Option<String> {
+/// Flips a bit in a row at this place, if the table has one there. Returns the row as it was.
+fn flip(disk: &Disk, table: &str, place: &[u8], random: &mut Random) -> Option<Row> {
     let mut found = match table {
         "state" | "meta" => rows(disk, METADATA, table, place),
         "extents" => rows(disk, METADATA, table, &[place, &[0]].concat()),
@@ -208,17 +220,18 @@ fn flip(disk: &Disk, table: &str, place: &[u8], random: &mut Random) -> Option<S
     if count == 0 {
         return None;
     }
-    let mut row = found.swap_remove(random.below(count as u64) as usize);
-    let bit = random.below(row.value.len() as u64 * 8) as usize;
-    row.value[bit / 8] ^= 1 << (bit % 8);
+    let row = found.swap_remove(random.below(count as u64) as usize);
+    let mut value = row.value.clone();
+    let bit = random.below(value.len() as u64 * 8) as usize;
+    value[bit / 8] ^= 1 << (bit % 8);
     let database = Builder::new().create_with_backend(RedbFile(disk.file(&row.file)));
     let database = database.expect(WELL);
     let transaction = database.begin_write().expect(WELL);
     {
         let mut rows = transaction.open_table(definition(table)).expect(WELL);
-        let written = rows.insert(row.key.as_slice(), row.value.as_slice());
+        let written = rows.insert(row.key.as_slice(), value.as_slice());
         written.expect(WELL);
     }
     transaction.commit().expect(WELL);
-    Some(format!("row {:?} of {table}", row.key))
+    Some(row)
 }
