@@ -27,23 +27,24 @@ IDLE = ("--idle-seconds",)
 BY_COLON = r"^(?P<row>.+?): (?P<column>.+) \["
 
 PEER_BOUNDS = {
-    "1": "none is known. Each record is a Raft entry, with three turns of openraft's core and six rows. openraft takes "
-    "a quarter of the node's instructions, and Kelda's own code three fifths (`make counts`).",
-    "2": "none is known. A record costs each side a read and a write, and passes five goroutines. HTTP/2 takes a fifth "
-    "of the node's instructions, and Kelda's own code two thirds (`make counts`).",
+    "1": "each record is a Raft entry, with three turns of openraft's core. A build that bypassed openraft was more "
+    "than a quarter faster, but would be a second path for partitions with one replica.",
+    "2": "gRPC and the Go client share two cores with the node. A build that acked each record without checking or "
+    "storing it reached 0.72 of Redis.",
     "3": "a delivery waits for two syncs in a row, of the record and of its lease. A build that delivered before the "
     "second was faster, but could lose the count of attempts "
     "([ADR 0049](../docs/internals/adr/0049-leases-are-made-just-before-a-write.md)).",
     "4": "as for row 9. Checkpoints without their syncs do not lower the p50.",
     "5": "the CPU, of which the Go client takes as much as the node. The node's "
     "largest costs are copies, the map of unsettled records, and their rows (`perf`).",
-    "6": "none is known. Each record waits for the commit of its lease, which only the few workers can share.",
+    "6": "each record waits for the commit of its lease, which only the few workers can share. The Go client takes "
+    "part of the cores: the column `kelda bench` is the rate without it. A build that bypassed openraft was no faster.",
     "7": "the node zeroes each byte once, verifies it once, and copies it at least three times: from the page cache, "
     "from redb's page, and to the socket. That takes 45 % of its CPU time (`perf`). Kafka uses `sendfile`. Batches in "
     "plain files would spare the zeroing and one copy.",
     "8": "the writer fills the page cache and then syncs, in turn.",
-    "9": "none is known. A record takes one sync, and the instructions of the Go client and of the node "
-    "([`make counts`](README.md#counts)). With connection, Raft and commit on one thread, it is no faster.",
+    "9": "a record takes one sync, and runs much code on cold caches. A build that bypassed openraft was a sixth "
+    "faster, but would be a second path. With connection, Raft and commit on one thread, it is no faster.",
 }
 
 COMPARISONS = (
@@ -113,8 +114,8 @@ COMPARISONS = (
         also=".",
         systems=("Kelda", "second cluster", "Kafka", "Redis"),
         row_bounds={
-            "3": f"{PEER_BOUNDS['3']} The lease also misses the commit that begins right after its record's. A writer "
-            "that paused for it met this goal, but missed that of the acks."
+            "3": f"{PEER_BOUNDS['3']} The writer waits a moment for the lease, which the acks pay for: without "
+            "that wait they are a tenth faster, and deliveries a twentieth slower."
         },
     ),
     Case(
