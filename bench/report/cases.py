@@ -34,11 +34,11 @@ PEER_BOUNDS = {
     "3": "a delivery waits for two syncs in a row, of the record and of its lease. A build that delivered before the "
     "second was faster, but could lose the count of attempts "
     "([ADR 0049](../docs/internals/adr/0049-leases-are-made-just-before-a-write.md)).",
-    "4": "as for row 9. Checkpoints without their syncs do not lower the p50.",
+    "4": "as for row 9. Checkpoints without their syncs lowered the p99 by a third, and hardly the p50.",
     "5": "the CPU, of which the Go client takes as much as the node. The node's "
     "largest costs are copies, the map of unsettled records, and their rows (`perf`).",
-    "6": "each record waits for the commit of its lease, which only the few workers can share. The Go client takes "
-    "part of the cores: the column `kelda bench` is the rate without it. A build that bypassed openraft was no faster.",
+    "6": "each record waits for the commit of its lease, which only the few workers can share. Without syncs, the "
+    "rate was 1.8 times as high. The column `kelda bench` is the rate without the Go client.",
     "7": "the node zeroes each byte once, verifies it once, and copies it at least three times: from the page cache, "
     "from redb's page, and to the socket. That takes 45 % of its CPU time (`perf`). Kafka uses `sendfile`. Batches in "
     "plain files would spare the zeroing and one copy.",
@@ -114,6 +114,9 @@ COMPARISONS = (
         also=".",
         systems=("Kelda", "second cluster", "Kafka", "Redis"),
         row_bounds={
+            "1": "the import and the record share two cores. With the import's client and the bulk thread at the idle "
+            "priority, the p99 was a third lower, and so was the import's rate. A build without syncs had the same p99 "
+            "as that one, and imported a fifth more.",
             "3": f"{PEER_BOUNDS['3']} The writer waits a moment for the lease, which the acks pay for: without "
             "that wait they are a tenth faster, and deliveries a twentieth slower."
         },
