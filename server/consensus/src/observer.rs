@@ -8,7 +8,7 @@ use std::{
 
 use kelda_proto::internal::v1::RaftRequest;
 use kelda_telemetry::{Span, Trace};
-use kelda_types::lock::Locked as _;
+use kelda_types::{NodeId, lock::Locked as _};
 use openraft::EntryPayload;
 
 use super::{LogId, RaftEntry, Vote};
@@ -53,6 +53,10 @@ impl Observer {
             peers,
             traces: Arc::default(),
         }
+    }
+
+    pub(super) fn node(&self) -> NodeId {
+        self.peers.node()
     }
 
     /// A vote is stored.

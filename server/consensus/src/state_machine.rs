@@ -7,7 +7,7 @@ use std::io;
 use bytes::Bytes;
 use futures::{FutureExt as _, Stream, StreamExt};
 use kelda_storage::{Applied, RaftGroupStore};
-use kelda_types::{LogIndex, lock::Locked as _};
+use kelda_types::{LogIndex, NodeId, lock::Locked as _};
 use openraft::{
     EntryPayload, OptionalSend, RaftSnapshotBuilder,
     alias::SnapshotOf,
@@ -33,7 +33,8 @@ pub(crate) struct StateMachine {
     machine: Box<dyn Machine>,
     applied: Option<LogId>,
     membership: StoredMembership,
-    /// Then its whole log is committed. With other replicas, a forced recovery tells that by the stored state.
+    /// Whether it is the only replica of a partition. Then its whole log is committed. With other replicas,
+    /// a forced recovery tells that by the stored state.
     is_lone_partition: bool,
     encoder: AppliedEncoder,
     snapshot: SnapshotSlot,
@@ -49,7 +50,7 @@ impl StateMachine {
         observer: Observer,
     ) -> Self {
         Self {
-            is_lone_partition: is_lone_partition(&*machine, &state.membership),
+            is_lone_partition: is_lone_partition(&*machine, &state.membership, observer.node()),
             store,
             machine,
             applied: state.applied,
@@ -67,7 +68,8 @@ impl StateMachine {
 
     fn set_membership(&mut self, membership: StoredMembership) {
         self.encoder = AppliedEncoder::new(&membership);
-        self.is_lone_partition = is_lone_partition(&*self.machine, &membership);
+        self.is_lone_partition =
+            is_lone_partition(&*self.machine, &membership, self.observer.node());
         self.membership = membership;
     }
 
@@ -113,10 +115,14 @@ impl StateMachine {
         let mut applied = Box::<Applied>::default();
         let mut replies = Vec::with_capacity(1);
         let mut spans = Vec::new();
+        let mut may_be_held = self.is_lone_partition;
         for entry in entries {
             let (entry, responder) = entry?;
             let trace = self.observer.trace(&entry.log_id);
             spans.extend(trace.map(|trace| trace.span("apply")));
+            // After damage, a replay skips an entry without parts, and could then give later records other offsets.
+            may_be_held &=
+                matches!(&entry.payload, EntryPayload::Normal(it) if !it.parts.is_empty());
             let reply = match entry.payload {
                 EntryPayload::Blank => Reply::Nothing,
                 EntryPayload::Membership(membership) => {
@@ -140,7 +146,6 @@ impl StateMachine {
         // Readers find the rows before anybody hears of them.
         if let Some(machine) = self.machine.state_to_save() {
             applied.state = self.encoded(machine);
-            let may_be_held = self.is_lone_partition;
             self.store.save_applied(applied, may_be_held).await?;
         }
         self.machine.publish();
@@ -154,8 +159,8 @@ impl StateMachine {
     }
 }
 
-fn is_lone_partition(machine: &dyn Machine, membership: &StoredMembership) -> bool {
-    machine.as_partition().is_some() && membership.nodes().count() == 1
+fn is_lone_partition(machine: &dyn Machine, membership: &StoredMembership, me: NodeId) -> bool {
+    machine.as_partition().is_some() && membership.nodes().map(|(node, _)| *node).eq([me])
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {

@@ -3,25 +3,28 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicU32, Ordering::Relaxed},
+        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
+use bytes::Bytes;
 use kelda_machine::{catalog::Catalog, partition::Partition};
-use kelda_storage::{Config, EntryId, Hooks, Storage};
+use kelda_storage::{Config, EntryId, Hooks, Part, Storage};
 use kelda_types::{LogIndex, NodeId, RaftGroupId};
 use openraft::{
     EntryPayload, RaftLogReader as _, StorageError,
-    storage::{RaftLogStorage as _, RaftLogStorageExt as _},
+    storage::{RaftLogStorage as _, RaftLogStorageExt as _, RaftStateMachine as _},
     testing::log::{StoreBuilder, Suite},
 };
 
 use super::{
-    RaftEntry, TypeConfig,
+    Command, Membership, RaftEntry, StoredMembership, TypeConfig,
     encode::{self, AppliedState},
     log_store::LogStore,
     machines::{CatalogMachine, Machine, PartitionMachine, RetentionPoint},
+    observer::Observer,
+    peers::Peers,
     state_machine::StateMachine,
 };
 
@@ -83,7 +86,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
             )),
             Kind::Catalog => Box::new(CatalogMachine::new(Catalog::default())),
         };
-        let observer = super::observer::Observer::new(crate::peers::Peers::alone());
+        let observer = Observer::new(Peers::alone());
         // The suite purges beyond its last snapshot, which a running group never does and the log refuses. So they share none.
         let log = LogStore::new(store.clone(), &state, Arc::default(), observer.clone())
             .expect("nothing to decode");
@@ -170,4 +173,56 @@ async fn a_read_that_a_truncation_overtakes_does_not_mix_two_logs() {
             .map(|it| it.log_id)
             .eq(expected.map(|it| it.log_id))
     );
+}
+
+/// The operations that are durable once an append is, after a command was applied among these members.
+async fn operations_up_to_an_append(members: &[NodeId], parts: Vec<Part>) -> u64 {
+    let operations = Arc::new(AtomicU64::new(0));
+    let count = Arc::clone(&operations);
+    let hooks = Hooks {
+        on_commit: Arc::new(move |report| _ = count.fetch_add(report.operations, Relaxed)),
+        ..Hooks::default()
+    };
+    let storage = Storage::open(Config::in_memory(), hooks).expect("opened");
+    let store = storage.group(RaftGroupId(1));
+    let voters = vec![members.iter().copied().collect()];
+    let state = AppliedState {
+        membership: StoredMembership::new(None, Membership::new_with_defaults(voters, [])),
+        ..AppliedState::default()
+    };
+    let (point, shares) = (RetentionPoint::default(), Default::default());
+    let partition = PartitionMachine::new(Partition::new(), point, shares, Arc::default());
+    let (partition, observer) = (Box::new(partition), Observer::new(Peers::alone()));
+    let mut machine = StateMachine::new(store.clone(), partition, &state, Arc::default(), observer);
+    let entry = RaftEntry {
+        log_id: openraft::testing::log_id::<TypeConfig>(1, members[0], 0),
+        payload: EntryPayload::Normal(Command {
+            header: Bytes::new(),
+            parts,
+            trace: Default::default(),
+        }),
+    };
+    let appended = vec![encode::encode_entry(&entry)];
+    let applied = machine.apply(futures::stream::iter([Ok((entry, None))]));
+    applied.await.expect("applied");
+    let (sender, durable) = tokio::sync::oneshot::channel();
+    let done = Box::new(move |result| _ = sender.send(result));
+    store.append(appended, done).await.expect("queued");
+    durable.await.expect("called").expect("written");
+    operations.load(Relaxed)
+}
+
+#[tokio::test]
+async fn appends_overtake_no_state_of_a_shared_partition_or_of_a_command_without_parts() {
+    let me = Peers::alone().node();
+    let other = NodeId(me.0 + 1);
+    let part = Part {
+        bytes: Bytes::new(),
+        crc32c: 0,
+    };
+    let mut counts = vec![operations_up_to_an_append(&[me], Vec::new()).await];
+    for members in [&[other][..], &[me, other]] {
+        counts.push(operations_up_to_an_append(members, vec![part.clone()]).await);
+    }
+    assert_eq!(counts, [2; 3]);
 }
