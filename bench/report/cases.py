@@ -118,7 +118,7 @@ COMPARISONS = (
             "priority, the p99 was a third lower, and so was the import's rate. A build without syncs had the same p99 "
             "as that one, and imported a fifth more.",
             "3": f"{PEER_BOUNDS['3']} The writer waits a moment for the lease, which the acks pay for: without "
-            "that wait they are a tenth faster, and deliveries a twentieth slower."
+            "that wait they are a tenth faster, and deliveries a twentieth slower.",
         },
     ),
     Case(
