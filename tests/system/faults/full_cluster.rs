@@ -101,12 +101,16 @@ async fn followers_below_the_floor_hear_and_commit_a_trim_behind_records() {
     shrinks(cluster[2].directory(), 8 * MIB).await;
 
     // A record that only the leader has, and an election that needs a full follower.
+    // The leader appends nothing once its lease has lapsed, so a write renews the lease first.
+    takes(&first).await;
     cluster[1].pause();
     cluster[2].pause();
     let _ = tokio::time::timeout(Duration::from_millis(300), produce(&first, 0, 100_000)).await;
     cluster.nodes().iter_mut().for_each(|node| node.kill());
     start(&mut cluster, 0, false);
     start(&mut cluster, 1, true);
+    // As a follower with room, the first node would not purge for an hour.
+    lead_from(&cluster, 0).await;
     trim(&first, 99).await;
     start(&mut cluster, 2, true);
     for at in 0..3 {
