@@ -224,7 +224,7 @@ impl Recovery {
         if let (Some(folder), Some(listed)) = (&folder, inventory.partition(topic, number)) {
             let best = replicas.ranked.first();
             let log = best.map(|it| it.source.remains.log(RaftGroupId(placed.group)));
-            let committed_end = partition::committed_end(&replicas);
+            let committed_end = partition::committed_end(&replicas)?;
             adoption = Adoption::find(inventory, listed, folder, log.transpose()?, committed_end)?;
         }
         Ok(partition::Inputs {

@@ -62,7 +62,7 @@ pub(super) fn recover(
     let (replicas, adoption) = (inputs.replicas, inputs.adoption);
     let mut output = Output {
         plan: PartitionPlan::default(),
-        committed_end: committed_end(&replicas),
+        committed_end: committed_end(&replicas)?,
         cold_end: 0,
         copy: None,
         progress,
@@ -120,8 +120,12 @@ fn needed_bytes(batch: &Batch) -> u64 {
     batch.bytes() * 8 / 7 + ENTRY_BYTES as u64
 }
 
-pub(super) fn committed_end(replicas: &Replicas<'_>) -> u64 {
-    replicas.ranked.iter().map(applied_end).fold(0, u64::max)
+pub(super) fn committed_end(replicas: &Replicas<'_>) -> Result<u64, Error> {
+    match replicas.ranked.first() {
+        // Its stored state lags behind its acks.
+        Some(best) if best.is_only_voter()? => Ok(u64::MAX),
+        _ => Ok(replicas.ranked.iter().map(applied_end).fold(0, u64::max)),
+    }
 }
 
 fn applied_end(replica: &Replica<'_>) -> u64 {

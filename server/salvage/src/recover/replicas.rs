@@ -7,7 +7,7 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use kelda_machine::recovery::TERMS;
-use kelda_proto::internal::v1::AppliedState;
+use kelda_proto::internal::v1::{AppliedState, Membership};
 use kelda_storage::{EntryHead, EntryId, EntryKind, salvage::Log};
 use kelda_types::{CATALOG_GROUP, LogIndex, NodeId, RaftGroupId};
 use prost::Message as _;
@@ -126,6 +126,31 @@ impl<'a> Replica<'a> {
     pub(super) fn continues(&self, other: &Self) -> Result<bool, Error> {
         let last = other.last.filter(|_| other.log.has_metadata);
         last.map_or(Ok(false), |last| Ok(self.has(last)? == Some(true)))
+    }
+
+    /// Whether its node was the only voter for all entries that it has not applied. Then its whole log is committed.
+    pub(super) fn is_only_voter(&self) -> Result<bool, Error> {
+        let is_alone = |membership: &Membership| {
+            let voters = membership.configs.iter().flat_map(|it| &it.nodes);
+            self.source.node_id.is_some_and(|own| voters.eq([&own]))
+        };
+        let (Some(applied), Some(last)) = (self.applied.applied, self.last) else {
+            return Ok(false);
+        };
+        if !self.applied.membership.as_ref().is_some_and(is_alone) {
+            return Ok(false);
+        }
+        for index in applied.index + 1..=last.index.0 {
+            // A damaged entry may have added voters.
+            let stays_alone = self.head(LogIndex(index))?.is_some_and(|head| {
+                head.kind != EntryKind::Membership
+                    || Membership::decode(head.header).is_ok_and(|it| is_alone(&it))
+            });
+            if !stays_alone {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn times_forced(&self) -> u64 {

@@ -63,6 +63,20 @@ async fn the_longer_log_of_a_deposed_leader_loses_to_a_later_term() {
     assert_eq!(operator.ok("consume orders"), "first\nsecond\n");
 }
 
+#[tokio::test]
+async fn the_only_replica_has_no_unconfirmed_records_after_a_kill() {
+    let mut operator = Operator::of(Cluster::single().await);
+    operator.cluster.create_topic(TOPIC, 1, 1).await;
+    for value in 0..10 {
+        write(&operator, 0, &value.to_string()).await;
+    }
+    operator.kill_all();
+
+    let report = operator.json(&format!("{} --dry-run", operator.recover(&[0])));
+    let found = ["records", "unconfirmed_records"].map(|it| &report["partitions"][0][it]);
+    assert_eq!(json!(found), json!([10, 0]));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn old_copies_that_have_elected_a_leader_do_not_outvote_newer_records() {
     let mut operator = three().await;
