@@ -73,15 +73,13 @@ async fn the_doctor_finds_a_closed_address_one_of_another_protocol_and_a_taken_p
         );
     }
     cluster[1].kill();
-    eventually("the node counts as stopped", async || {
-        let nodes = operator::nodes(&cluster, 0).await?;
-        let stopped = nodes.iter().find(|it| it.name == "closed")?;
-        (!stopped.alive).then_some(())
+    // Late gossip can list a node that died just after it joined as alive again, so one answer of the node proves nothing.
+    let report = eventually("the doctor leaves the stopped node out", || {
+        let report = String::from_utf8(doctor.output().unwrap().stdout).unwrap();
+        std::future::ready((!report.contains("closed advertises")).then_some(report))
     })
     .await;
-    let report = String::from_utf8(doctor.output().unwrap().stdout).unwrap();
     assert!(report.contains("good advertises"), "{report}");
-    assert!(!report.contains("closed advertises"), "{report}");
 }
 
 #[tokio::test]
