@@ -94,6 +94,15 @@ async def test_a_record_that_is_due_beyond_the_retention_fails_alone_and_in_its_
     assert start_ms <= broker.logs[0][1].deliver_at_ms - 60_000 <= time() * 1000
 
 
+async def test_the_retention_is_asked_for_again_after_an_error_that_passes(
+    broker: Broker, client: kelda.Client
+) -> None:
+    async with client.producer("t") as producer:
+        broker.failures.append(status(errors.UnavailableError))
+        with pytest.raises(errors.InvalidArgumentError, match="raise the retention"):
+            await producer.send(b"a", delay=3700)
+
+
 async def test_a_hidden_retention_is_left_to_the_broker(broker: Broker, client: kelda.Client) -> None:
     async with client.producer("t") as producer:
         broker.failures.append(status(errors.PermissionDeniedError))

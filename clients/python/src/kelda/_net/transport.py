@@ -150,10 +150,11 @@ class Transport:
         request: Request,
         *,
         idempotent: bool = True,
+        timeout: float | None = None,
     ) -> Response:
         """Makes a unary call."""
         attempt = partial(self.call_once, method, request, idempotent=idempotent)
-        return await self.repeat(attempt, idempotent=idempotent)
+        return await self.repeat(attempt, idempotent=idempotent, timeout=timeout)
 
     async def call_once(
         self,

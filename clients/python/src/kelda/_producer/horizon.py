@@ -45,10 +45,9 @@ class Horizon:
         )
 
     async def _read(self) -> int:
-        deadline, request = monotonic() + _TIMEOUT, GetTopicRequest(name=self._topic)
+        request = GetTopicRequest(name=self._topic)
         try:
-            node = await self._transport.nodes.pick(deadline)
-            answer = await self._transport.call_once(lambda it: it.topics.GetTopic, request, node, deadline)
+            answer = await self._transport.call(lambda it: it.topics.GetTopic, request, timeout=_TIMEOUT)
         except KeldaError:
             # A proxy may allow only to produce. The broker still checks the record.
             return DELAY_MS_MAX

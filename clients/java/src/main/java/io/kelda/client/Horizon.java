@@ -64,17 +64,12 @@ final class Horizon {
     }
   }
 
-  /** One attempt, since a sender waits for it. */
+  /** A sender waits for it, so the attempts end sooner than those of other calls. */
   private GetTopicResponse ask() {
-    var signal = new Signal();
     var method = TopicServiceGrpc.getGetTopicMethod();
-    try (var call = new Call<>(nodes, method, request, signal, 0, Clock.now() + Call.ANSWER_MS)) {
-      call.commit();
-      GetTopicResponse response;
-      while ((response = call.poll()) == null) {
-        signal.await(call.wakeAt());
-      }
-      return response;
+    var patience = new Patience(Call.ANSWER_MS, Clock.now());
+    try (var link = new Link<>(nodes, method, request, new Signal(), patience, null)) {
+      return link.await(request);
     }
   }
 }

@@ -311,6 +311,19 @@ class ProducerTest {
   }
 
   @Test
+  void theRetentionIsAskedForAgainAfterAnErrorThatPasses() throws Exception {
+    var it = open(client.producer("t"));
+    var late = async(() -> it.producer.send(scheduled(8)).join());
+    topics.accept().fail(status(Status.Code.UNAVAILABLE, "NOT_READY"));
+    var topic = GetTopicResponse.newBuilder();
+    topic.getTopicBuilder().getConfigBuilder().setRetentionMs(Duration.ofDays(7).toMillis());
+    var call = topics.accept();
+    call.send(topic.build());
+    call.finish();
+    assertEquals(Status.Code.INVALID_ARGUMENT, failure(late).code());
+  }
+
+  @Test
   void aCloseOfProducerOrClientRaisesAnUnseenLossOnce() throws Exception {
     for (boolean closesClient : List.of(false, true)) {
       var it = open(client.producer("t"));
