@@ -102,6 +102,16 @@ impl TopicLookup {
         }
     }
 
+    /// As [`TopicLookup::find_topic`], for requests that name many topics: their callers catch up once, not for each unknown one.
+    pub(crate) async fn find_known_topic(&self, name: &str) -> Result<Arc<TopicHandle>, Error> {
+        match self.directory().topic(name).err() {
+            Some(unknown @ Error::UnknownTopic { .. }) if name != GROUPS_TOPIC => {
+                Err(unknown.needs_topic())
+            }
+            _ => self.find_topic(name, None).await,
+        }
+    }
+
     /// As [`TopicLookup::find_topic`], for a topic that must have a key index.
     pub(crate) async fn find_indexed(
         &self,
@@ -177,15 +187,11 @@ impl TopicLookup {
                 let _ = timeout_at(until, self.catch_up()).boxed().await;
             }
         }
-        let found = self.directory().topic_of(name, id).cloned();
-        match (&found, id) {
-            // Another node may have told the client of a topic that this one has not heard of yet.
-            (Err(Error::NotReady | Error::UnknownTopic { .. }), Some(_)) => {
-                self.catch_up_soon().boxed().await?;
-            }
-            (Ok(topic), _) if topic.topic.unopened => self.opened(name).boxed().await,
-            _ => return found,
+        let found = self.find_in_any_state(name, id).await?;
+        if !found.topic.unopened {
+            return Ok(found);
         }
+        self.opened(name).boxed().await;
         let directory = self.directory();
         let found = directory.topic(name)?;
         match id {
@@ -195,6 +201,31 @@ impl TopicLookup {
                 topic: name.to_owned(),
                 partition: PartitionNumber(0),
             }),
+            _ => Ok(Arc::clone(found)),
+        }
+    }
+
+    /// As [`TopicLookup::find`], also for a topic that is not open yet.
+    ///
+    /// Another node may have told the client of a topic that this one has not heard of, so it catches up before it denies one.
+    pub(crate) async fn find_in_any_state(
+        &self,
+        name: &str,
+        id: Option<TopicId>,
+    ) -> Result<Arc<TopicHandle>, Error> {
+        let found = self.directory().topic_of(name, id).cloned();
+        match (&found, id) {
+            (Err(Error::NotReady | Error::UnknownTopic { .. }), Some(_)) => {}
+            // Without a leader, the wait would only hold up the other topics of the same request.
+            (Err(Error::UnknownTopic { .. }), None)
+                if self.catalog.group().leader_in_touch().is_some() => {}
+            _ => return found,
+        }
+        self.catch_up_soon().boxed().await?;
+        let directory = self.directory();
+        let found = directory.topic(name)?;
+        match id {
+            Some(id) if id != found.topic.id => Err(found.replaces(id)),
             _ => Ok(Arc::clone(found)),
         }
     }

@@ -97,7 +97,7 @@ impl Producer {
     ) -> Result<Converted, ConvertError> {
         let (started, record_count) = (Instant::now(), source.record_count());
         self.readiness.check()?;
-        let topic = self.lookup.find_topic(proof.name(), None).await?;
+        let topic = self.lookup.find_known_topic(proof.name()).await?;
         topic.slot(partition)?;
         let now_ms = || self.raft_groups.peers().clocks().now_ms();
         let mut checker = None;

@@ -37,7 +37,7 @@ impl Reader {
         skips_damaged: bool,
     ) -> Result<OffsetFinder, Error> {
         self.path.readiness.check()?;
-        let handle = self.path.lookup.find_topic(proof.name(), None).await?;
+        let handle = self.path.lookup.find_known_topic(proof.name()).await?;
         let reader = self.open(&handle.topic, number).boxed().await?;
         Ok(OffsetFinder {
             bounds: reader.bounds(),

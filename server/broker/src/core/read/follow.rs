@@ -17,7 +17,7 @@ impl Reader {
     /// The topic that has the name now, if its records can be read.
     pub async fn topic(&self, proof: &Proof<may::Consume>) -> Result<Arc<Topic>, Error> {
         self.path.readiness.check()?;
-        let handle = self.path.lookup.find_topic(proof.name(), None).await?;
+        let handle = self.path.lookup.find_known_topic(proof.name()).await?;
         Ok(Arc::clone(&handle.topic))
     }
 

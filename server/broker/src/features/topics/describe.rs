@@ -51,7 +51,7 @@ impl TopicAdmin {
 
     /// Whether so many replicas of a partition have reported damage that the others are no majority.
     pub(crate) async fn is_beyond_repair(&self, topic: &str, number: PartitionNumber) -> bool {
-        let handle = self.named(topic, None).ok();
+        let handle = self.lookup.directory().topic(topic).ok().cloned();
         // A node that is cut off must not wait for the catalog's leader.
         let Some(handle) = handle.filter(|it| !self.router.is_out_of_reach(it, number)) else {
             return false;

@@ -205,16 +205,17 @@ impl TopicAdmin {
     }
 
     /// The topic of a request that has its name in `name`; only the one of this id, if the client demands one.
-    fn named(&self, name: &str, id: Option<TopicId>) -> Result<Arc<TopicHandle>, Error> {
+    async fn named(&self, name: &str, id: Option<TopicId>) -> Result<Arc<TopicHandle>, Error> {
         if name.is_empty() {
             return Err(Error::invalid("name", "must be given"));
         }
-        self.lookup.directory().topic_of(name, id).cloned()
+        self.lookup.find_in_any_state(name, id).await
     }
 
     /// A topic as this node serves it now. The catalog may be ahead of that.
     pub fn served(&self, visible: &Visibility, name: &str) -> Option<Arc<Topic>> {
-        let handle = self.named(name, None).ok()?;
+        let directory = self.lookup.directory();
+        let handle = directory.topic(name).ok()?;
         visible.has_topic(name).then(|| Arc::clone(&handle.topic))
     }
 
@@ -224,7 +225,7 @@ impl TopicAdmin {
         proof: &Proof<may::Describe>,
         id: Option<TopicId>,
     ) -> Result<v1::Topic, Error> {
-        let handle = self.named(proof.name(), id)?;
+        let handle = self.named(proof.name(), id).await?;
         let mut topic = describe_topic(&handle.topic);
         topic.partitions = self.partitions(&handle).await;
         Ok(topic)
@@ -267,7 +268,7 @@ impl TopicAdmin {
     ) -> Result<Arc<Topic>, Error> {
         let name = &change.name;
         proof.check_covers(name)?;
-        let topic = Arc::clone(&self.named(name, change.topic_id.map(TopicId))?.topic);
+        let topic = Arc::clone(&self.named(name, change.topic_id.map(TopicId)).await?.topic);
         let config = change.config.unwrap_or_default();
         let mask = change.update_mask.as_ref().map_or(&[][..], |it| &it.paths);
         let now = count(topic.partitions.len());
@@ -353,7 +354,7 @@ impl TopicAdmin {
     ) -> Result<(), Error> {
         let name = proof.name();
         self.readiness.check()?;
-        let handle = self.named(name, id)?;
+        let handle = self.named(name, id).await?;
         let mut numbers = (0..)
             .map(PartitionNumber)
             .take(handle.topic.partitions.len());
@@ -388,7 +389,7 @@ impl TopicAdmin {
     ) -> Result<v1::Topic, Error> {
         let name = proof.name();
         self.readiness.check()?;
-        let topic = Arc::clone(&self.named(name, id)?.topic);
+        let topic = Arc::clone(&self.named(name, id).await?.topic);
         check_not_own(name)?;
         check_partition_count(partition_count)
             .map_err(|violation| Error::InvalidFields(vec![violation]))?;

@@ -49,7 +49,7 @@ impl TopicAdmin {
         self.readiness.check()?;
         let (name, source) = (&request.name, check_begin(&request)?);
         self.lookup.catch_up_soon().await?;
-        if self.named(name, None).is_err() {
+        if self.lookup.directory().topic(name).is_err() {
             match self.create_restored(&request, source, schema).boxed().await {
                 Ok(()) => {}
                 Err(Error::TopicExists { .. }) => self.lookup.catch_up_soon().await?,

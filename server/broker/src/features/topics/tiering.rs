@@ -72,7 +72,7 @@ impl TopicAdmin {
         Box::pin(async move {
             check_not_own(&topic.name)?;
             self.check_nodes_have_tier().await?;
-            let handle = self.named(&topic.name, Some(topic.id))?;
+            let handle = self.named(&topic.name, Some(topic.id)).await?;
             let numbers = (0..)
                 .map(PartitionNumber)
                 .take(topic.partitions.len())

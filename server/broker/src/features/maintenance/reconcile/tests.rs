@@ -10,6 +10,7 @@ use kelda_storage::{Config, Hooks};
 use kelda_types::NodeId;
 
 use super::*;
+use crate::{Error, TopicLookup};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -143,6 +144,30 @@ async fn a_partition_that_failed_to_open_is_tried_again() {
         assert!(Arc::ptr_eq(handles[0], handles[1]), "{name} is unchanged");
     }
     reconciler.abort();
+}
+
+#[tokio::test]
+async fn a_node_that_is_behind_the_catalog_denies_no_topic_that_exists() {
+    let fixture = Fixture::new().await;
+    let (publisher, directory) = watch::channel(Arc::new(Directory::default()));
+    let (catalog, raft_groups) = (fixture.catalog.clone(), fixture.raft_groups.clone());
+    let lookup = TopicLookup::new(directory, catalog, raft_groups, true);
+    fixture.create("new").await;
+    let open = command::OpenTopic {
+        name: "new".to_owned(),
+        topic_id: 1,
+    };
+    fixture.apply(OpenTopic(open)).await;
+    let next = Arc::new(fixture.build(&Directory::default()).await);
+
+    // Both lookups begin before the directory has the topic.
+    let (new, missing, _) = futures::join!(
+        lookup.find("new", None),
+        lookup.find("missing", None),
+        async { publisher.send_replace(next) },
+    );
+    assert_eq!(new.expect("it exists").topic.name, "new");
+    assert!(matches!(missing, Err(Error::UnknownTopic { .. })));
 }
 
 #[tokio::test]

@@ -44,7 +44,7 @@ impl Writers {
 
     /// The id and the partition count of a topic that the caller wants to add to a transaction.
     pub async fn find_topic(&self, proof: &Proof<may::Produce>) -> Result<(TopicId, usize), Error> {
-        let handle = self.lookup.find_topic(proof.name(), None).await?;
+        let handle = self.lookup.find_known_topic(proof.name()).await?;
         Ok((handle.topic.id, handle.topic.partitions.len()))
     }
 
