@@ -163,7 +163,12 @@ impl<'a> Replica<'a> {
             leader: NodeId(it.node),
             index: LogIndex(it.index),
         });
-        applied.map_or(Ok(false), |id| Ok(self.has(id)? == Some(false)))
+        let committed = if other.is_only_voter()? {
+            other.last
+        } else {
+            applied
+        };
+        committed.map_or(Ok(false), |id| Ok(self.has(id)? == Some(false)))
     }
 
     /// Counts the commands at the end of this log that the other lacks.

@@ -77,6 +77,28 @@ async fn the_only_replica_has_no_unconfirmed_records_after_a_kill() {
     assert_eq!(json!(found), json!([10, 0]));
 }
 
+#[tokio::test]
+async fn a_copy_of_the_only_replica_that_has_run_does_not_outvote_the_last_ack() {
+    let mut operator = Operator::of(Cluster::single().await);
+    operator.cluster.create_topic(TOPIC, 1, 1).await;
+    write(&operator, 0, "0").await;
+    operator.cluster[0].pause();
+    let copy = operator.cluster[0].copy();
+    operator.cluster[0].resume();
+    write(&operator, 0, "1").await;
+    operator.kill_all();
+    let original = operator.cluster[0].copy();
+    operator.cluster[0].put_back(&copy);
+    operator.cluster[0].start();
+    operator.cluster.ready().await;
+    operator.ok("consume orders");
+    operator.cluster[0].terminate().await;
+
+    let (recover, original) = (operator.recover(&[0]), original.path().display());
+    let report = operator.json(&format!("{recover} {original} --dry-run"));
+    assert_eq!(report["partitions"][0]["records"], 2);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn old_copies_that_have_elected_a_leader_do_not_outvote_newer_records() {
     let mut operator = three().await;
