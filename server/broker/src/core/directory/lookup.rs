@@ -102,12 +102,13 @@ impl TopicLookup {
         }
     }
 
-    /// As [`TopicLookup::find_topic`], for requests that name many topics: their callers catch up once, not for each unknown one.
+    /// As [`TopicLookup::find_topic`], but it does not catch up for an unknown name, since one request may have thousands.
     pub(crate) async fn find_known_topic(&self, name: &str) -> Result<Arc<TopicHandle>, Error> {
         match self.directory().topic(name).err() {
-            Some(unknown @ Error::UnknownTopic { .. }) if name != GROUPS_TOPIC => {
-                Err(unknown.needs_topic())
+            Some(Error::UnknownTopic { .. }) if name == GROUPS_TOPIC => {
+                Err(Error::own_topic("topic"))
             }
+            Some(unknown @ Error::UnknownTopic { .. }) => Err(unknown.needs_topic()),
             _ => self.find_topic(name, None).await,
         }
     }
@@ -122,18 +123,18 @@ impl TopicLookup {
         found.ok_or_else(|| TableError::IndexDisabled { topic: name.into() }.into())
     }
 
-    /// The topic, if it has a setting. The client may have just turned that on, or created the topic, at another node.
+    /// The topic, if it has a setting. The client may have just turned that on at another node.
     pub(crate) async fn find_with(
         &self,
         name: &str,
         id: Option<TopicId>,
         has: fn(&Effective) -> bool,
     ) -> Result<Option<Arc<TopicHandle>>, Error> {
-        match self.find_topic(name, id).await {
-            Ok(topic) if has(&topic.config) => return Ok(Some(topic)),
-            Ok(_) | Err(Error::UnknownTopic { .. }) => self.catch_up_soon().await?,
-            Err(error) => return Err(error),
+        let topic = self.find_topic(name, id).await?;
+        if has(&topic.config) {
+            return Ok(Some(topic));
         }
+        self.catch_up_soon().await?;
         Ok(Some(self.find_topic(name, id).await?).filter(|it| has(&it.config)))
     }
 
@@ -215,10 +216,7 @@ impl TopicLookup {
     ) -> Result<Arc<TopicHandle>, Error> {
         let found = self.directory().topic_of(name, id).cloned();
         match (&found, id) {
-            (Err(Error::NotReady | Error::UnknownTopic { .. }), Some(_)) => {}
-            // Without a leader, the wait would only hold up the other topics of the same request.
-            (Err(Error::UnknownTopic { .. }), None)
-                if self.catalog.group().leader_in_touch().is_some() => {}
+            (Err(Error::UnknownTopic { .. }), _) | (Err(Error::NotReady), Some(_)) => {}
             _ => return found,
         }
         self.catch_up_soon().boxed().await?;

@@ -121,9 +121,6 @@ impl Producer {
     }
 
     async fn diverted(&self, of: &TopicHandle, stamp: IdempotencyStamp) -> Result<Diverted, Error> {
-        if self.lookup.directory().topic(CLAIMS_TOPIC).is_err() {
-            self.lookup.catch_up_soon().await?;
-        }
         let topic = match self.lookup.find(CLAIMS_TOPIC, None).await {
             Err(Error::UnknownTopic { .. }) => {
                 self.key_chores.ask_for_topic();

@@ -237,13 +237,11 @@ impl ConsumerGroupCaller {
 impl ConsumerGroups {
     /// Fails unless the offset is within its log.
     pub(super) async fn check_offset(&self, offset: &GroupOffset) -> Result<(), Error> {
-        let topic = self
-            .lookup
-            .find_topic(&offset.topic, offset.topic_id.map(TopicId))
-            .await?
-            .topic
-            .id;
-        let id = PartitionId::new(topic.0, offset.partition);
+        let found = match offset.topic_id.map(TopicId) {
+            None => self.lookup.find_known_topic(&offset.topic).await?,
+            id => self.lookup.find_topic(&offset.topic, id).await?,
+        };
+        let id = PartitionId::new(found.topic.id.0, offset.partition);
         let question = Question::Start(position(Start::Offset(offset.offset)));
         self.reader
             .ask_log(&offset.topic, id, question)

@@ -36,13 +36,8 @@ impl TopicAdmin {
         trims: &[(PartitionNumber, Option<i64>)],
     ) -> Result<(TopicId, Vec<v1::PartitionOffset>, Vec<Deletion>), Error> {
         self.readiness.check()?;
-        let topic = Arc::clone(
-            &self
-                .lookup
-                .directory()
-                .topic_of(proof.name(), topic_id)?
-                .topic,
-        );
+        let found = self.lookup.find_in_any_state(proof.name(), topic_id);
+        let topic = Arc::clone(&found.await?.topic);
         let mut deletions = self.check_trims(&topic, trims).await?;
         let trimming = trims.iter().copied().map(|(number, before)| {
             let topic = &topic;

@@ -90,6 +90,7 @@ impl Placement {
     ) -> Result<(), Error> {
         proof.and::<may::Describe>(topic).await?;
         self.readiness.check()?;
+        self.lookup.find_in_any_state(topic, topic_id).await?;
         self.transfer_leadership(topic, topic_id, partition, to, TRANSFER_TIMEOUT)
             .await
     }

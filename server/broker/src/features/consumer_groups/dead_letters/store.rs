@@ -10,16 +10,14 @@ use kelda_proto::{
 };
 use kelda_types::TopicId;
 use prost::Message as _;
-use tokio::{task::yield_now, time::timeout};
+use tokio::task::yield_now;
 
 use super::{
     PARTITION,
     format::{Letter, Parser},
     topic_name,
 };
-use crate::{
-    ConsumerGroupCaller, Cost, Error, Page, Reader, TopicAdmin, may, timing::CATCH_UP_TIMEOUT,
-};
+use crate::{ConsumerGroupCaller, Cost, Error, Page, Reader, TopicAdmin, may};
 
 /// Most dead letters that a scan returns, and their bytes unless it is only one.
 pub(super) const LETTERS_MAX: usize = 1000;
@@ -64,12 +62,6 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
     pub(super) async fn store(&self, topic_id: Option<u64>) -> Result<Option<Store<'_, P>>, Error> {
         let (lookup, name) = (&self.gateway.lookup, topic_name(self.group()));
         self.throttle.admit(&name, Cost::FirstRead)?;
-        if lookup.directory().topic(&name).is_err() {
-            // The coordinator may have created it just now.
-            timeout(CATCH_UP_TIMEOUT, lookup.catch_up())
-                .await
-                .map_err(|_| Error::NotReady)?;
-        }
         let topic = match lookup.find_topic(&name, topic_id.map(TopicId)).await {
             Err(Error::UnknownTopic { .. }) => None,
             found => Some(Arc::clone(&found?.topic)),
