@@ -26,14 +26,19 @@ class Case:
 IDLE = ("--idle-seconds",)
 BY_COLON = r"^(?P<row>.+?): (?P<column>.+) \["
 
+TWO_SYNCS = (
+    "a delivery waits for two syncs in a row, of the record and of its lease. A build that delivered before the "
+    "second was faster, but could lose the count of attempts "
+    "([ADR 0049](../docs/internals/adr/0049-leases-are-made-just-before-a-write.md))."
+)
 PEER_BOUNDS = {
     "1": "each record is a Raft entry, with three turns of openraft's core. A build that bypassed openraft was more "
     "than a quarter faster, but would be a second path for partitions with one replica.",
     "2": "gRPC and the Go client share two cores with the node. A build that acked each record without checking or "
-    "storing it reached 0.72 of Redis.",
-    "3": "a delivery waits for two syncs in a row, of the record and of its lease. A build that delivered before the "
-    "second was faster, but could lose the count of attempts "
-    "([ADR 0049](../docs/internals/adr/0049-leases-are-made-just-before-a-write.md)).",
+    "storing it reached 0.72 of Redis. The Go client alone takes two thirds of the CPU time that the goal allows, "
+    "and the syncs cost a tenth of the rate.",
+    "3": f"{TWO_SYNCS} Without syncs, the p99 was a third lower and met its goal. The Go client's garbage collector "
+    "adds less than a tenth.",
     "4": "as for row 9. Checkpoints without their syncs lowered the p99 by a third, and hardly the p50.",
     "5": "the CPU, of which the Go client takes as much as the node. The node's "
     "largest costs are copies, the map of unsettled records, and their rows (`perf`).",
@@ -117,7 +122,7 @@ COMPARISONS = (
             "1": "the import and the record share two cores. With the import's client and the bulk thread at the idle "
             "priority, the p99 was a third lower, and so was the import's rate. A build without syncs had the same p99 "
             "as that one, and imported a fifth more.",
-            "3": f"{PEER_BOUNDS['3']} The writer waits a moment for the lease, which the acks pay for: without "
+            "3": f"{TWO_SYNCS} The writer waits a moment for the lease, which the acks pay for: without "
             "that wait they are a tenth faster, and deliveries a twentieth slower.",
         },
     ),
