@@ -23,8 +23,8 @@ target/kafka/installed: java/pom.xml
 target/nats-server:
 	GOBIN=$(abspath target) go install github.com/nats-io/nats-server/v2@v2.15.3
 
-target/slow_sync.so: slow_sync.c
-	$(CC) -shared -fPIC -o $@ $< -ldl
+target/%.so: %.c
+	$(CC) -std=c23 -O1 -shared -fPIC -o $@ $< -ldl
 
 target/redis/installed: PACKAGE := redis-server=8.8.0
 target/rabbitmq/installed: PACKAGE := rabbitmq-server=4.2.5

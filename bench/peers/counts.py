@@ -3,6 +3,7 @@
 import argparse
 import csv
 import json
+import os
 import re
 import sys
 import tempfile
@@ -20,7 +21,7 @@ LOADS = {
     "a lone record": "-workload callers -least-records 3000",
     "a job": "-workload lone-job -least-records 800",
     "200 connections": "-workload callers -callers 200 -connections 200 -bytes 50 -least-records 12000",
-    "1,000 partitions": "-workload callers -callers 200 -routing turn -partitions 1000 -least-records 6000",
+    "1,000 partitions": "-workload callers -callers 200 -routing turn -partitions 1000 -least-records 18000",
 }
 COLUMNS = ("instructions", "allocations", "system calls", "syncs")
 # The functions whose calls are counted. Rust's allocations pass the first ones, whatever the allocator.
@@ -33,12 +34,18 @@ LEAST_PART = 0.5
 LOAD_SECONDS_MAX = 240
 # The client turns the instrumentation on, so that the start of the node takes little time.
 CALLGRIND = "valgrind --tool=callgrind --instr-atstart=no --collect-systime=yes --compress-strings=no --fair-sched=yes"
+# On one core with the client, the node runs only while the client waits. So its threads wake in a fixed order.
+STEADY = ["chrt", "--idle", "0", "env", f"LD_PRELOAD={TARGET}/steady.so"]
 
 
 def totals(profile: str) -> Figures:
     """The counts of a profile in callgrind's format."""
     fields = dict(re.findall(r"^(events|totals): (.*)", profile, re.MULTILINE))
     events = dict(zip(fields["events"].split(), map(float, fields["totals"].split()), strict=False))
+    # The line after that of a call has its position, and then all that it has cost.
+    for costs in re.findall(r"^cfn=uncounted_.*\ncalls=.*\n\S+ (.*)", profile, re.MULTILINE):
+        for event, cost in zip(events, costs.split(), strict=False):
+            events[event] -= float(cost)
     counts = {"instructions": events["Ir"], "system calls": events["sysCount"]}
     # A mark such as '2 follows the name of a function that callgrind takes to be recursive.
     calls = re.findall(r"^cfn=([^'@\n]*).*\ncalls=(\d+)", profile, re.MULTILINE)
@@ -49,7 +56,8 @@ def count(binary: Path, flags: str, profiles: Path) -> Figures:
     """Runs a load on a new node, and returns the counts for one record."""
     with tempfile.TemporaryDirectory(dir=TARGET) as name:
         port, output = free_port(), Path(name, "callgrind.out")
-        node: Command = [*CALLGRIND.split(), f"--callgrind-out-file={output}", *kelda(binary, Path(name, "data"), port)]
+        callgrind = [*CALLGRIND.split(), f"--callgrind-out-file={output}"]
+        node: Command = [*STEADY, *callgrind, *kelda(binary, Path(name, "data"), port)]
         with listening(node, port) as process:
             flags += f" -callgrind -address 127.0.0.1:{port} -pid {process.pid} -seconds 0"
             records = json.loads(output_of([TARGET / "go-peers", *flags.split()], LOAD_SECONDS_MAX))["records"]
@@ -80,7 +88,8 @@ def main() -> int:
     parser.add_argument("binary", type=Path, help="a build of kelda with the profile `measure`")
     parser.add_argument("--record", action="store_true", help=f"write the counts to {RECORDED.name}")
     arguments = parser.parse_args()
-    output_of(["make", "-sC", HERE, "go-peers"], INSTALL_SECONDS_MAX)
+    output_of(["make", "-sC", HERE, "go-peers", "target/steady.so"], INSTALL_SECONDS_MAX)
+    os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
     heading, counted = "\t".join(["load", *COLUMNS]), {}
     print(heading)
     for number, (load, flags) in enumerate(LOADS.items(), 1):

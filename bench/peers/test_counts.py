@@ -25,6 +25,10 @@ class CountsTest(unittest.TestCase):
     def test_the_calls_of_all_callers_add_up(self):
         self.assertEqual(totals(PROFILE), {"instructions": 5000, "system calls": 7, "allocations": 34, "syncs": 2})
 
+    def test_what_steadies_the_counts_is_left_out(self):
+        profile = PROFILE.replace("totals:", "cfn=uncounted_wait\ncalls=2 0\n+1 600 4 9\ntotals:")
+        self.assertEqual(totals(profile), totals(PROFILE) | {"instructions": 4400, "system calls": 3})
+
     def test_only_a_count_beyond_the_tolerance_is_worse(self):
         recorded = {"a job": {"instructions": 1000, "allocations": 100, "syncs": 2}}
         counted = {"a job": {"instructions": 1029, "allocations": 104, "syncs": 1}}

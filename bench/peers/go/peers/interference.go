@@ -83,6 +83,7 @@ func oneAtATime(s system, call func(number int)) figures {
 		return waits
 	}
 	run(warmUpTime(), warmUpRounds)
+	slowBrokerClock()
 	meter := startMeter()
 	waits := run(measured(), *leastRecords)
 	result := meter.stop(len(waits)).withPercentiles(waits)

@@ -6,7 +6,6 @@ import (
 	"iter"
 	"log"
 	"os"
-	"os/exec"
 	"runtime/pprof"
 	"slices"
 	"strconv"
@@ -45,12 +44,6 @@ func (m meter) stop(records int) figures {
 		"megabytes":     rate * float64(*recordBytes) / 1e6,
 		"broker_cpu_us": (cpuSeconds(*brokerPID) - m.broker) * 1e6 / count,
 		"client_cpu_us": (cpuSeconds(os.Getpid()) - m.client) * 1e6 / count,
-	}
-}
-
-func tellCallgrind(command ...string) {
-	if *callgrind {
-		load.OK(exec.Command("vgdb", append([]string{"--pid=" + strconv.Itoa(*brokerPID)}, command...)...).Run())
 	}
 }
 

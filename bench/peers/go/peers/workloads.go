@@ -44,6 +44,7 @@ func callers(s system) figures {
 		running.Wait()
 		return slices.Concat(waits...)
 	}
+	slowBrokerClock()
 	// The first record of a partition opens it, so the warm-up goes round several times.
 	run(warmUpTime(), int64(max(*partitions, *callerCount))*warmUpRounds)
 	meter := startMeter()
