@@ -18,10 +18,10 @@ from summary import Figures
 RECORDED = HERE.parent / "counts.tsv"
 # The numbers of records are fixed, so that each run has the same checkpoints.
 LOADS = {
-    "a lone record": "-workload callers -least-records 3000",
+    "a lone record": "-workload lockstep -least-records 3000",
     "a job": "-workload lone-job -least-records 800",
-    "200 connections": "-workload callers -callers 200 -connections 200 -bytes 50 -least-records 12000",
-    "1,000 partitions": "-workload callers -callers 200 -routing turn -partitions 1000 -least-records 18000",
+    "200 connections": "-workload lockstep -callers 200 -connections 200 -bytes 50 -least-records 12000",
+    "1,000 partitions": "-workload lockstep -callers 200 -routing turn -partitions 1000 -least-records 18000",
 }
 COLUMNS = ("instructions", "allocations", "system calls", "syncs")
 # The functions whose calls are counted. Rust's allocations pass the first ones, whatever the allocator.
@@ -34,7 +34,7 @@ LEAST_PART = 0.5
 LOAD_SECONDS_MAX = 240
 # The client turns the instrumentation on, so that the start of the node takes little time.
 CALLGRIND = "valgrind --tool=callgrind --instr-atstart=no --collect-systime=yes --compress-strings=no --fair-sched=yes"
-# On one core with the client, the node runs only while the client waits. So its threads wake in a fixed order.
+# On one core with the client, the node runs only while the client waits.
 STEADY = ["chrt", "--idle", "0", "env", f"LD_PRELOAD={TARGET}/steady.so"]
 
 
@@ -89,10 +89,12 @@ def main() -> int:
     parser.add_argument("--record", action="store_true", help=f"write the counts to {RECORDED.name}")
     arguments = parser.parse_args()
     output_of(["make", "-sC", HERE, "go-peers", "target/steady.so"], INSTALL_SECONDS_MAX)
-    os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})
+    cores = os.sched_getaffinity(0)
     heading, counted = "\t".join(["load", *COLUMNS]), {}
     print(heading)
     for number, (load, flags) in enumerate(LOADS.items(), 1):
+        # Many callers need one core to arrive together. For a lone one, the end of a time slice would reorder the node.
+        os.sched_setaffinity(0, {max(cores)} if "-callers" in flags else cores)
         counted[load] = count(arguments.binary.resolve(), flags, TARGET / f"callgrind.out.{number}")
         print(row(load, counted[load]), flush=True)
     if arguments.record:

@@ -24,7 +24,7 @@ var (
 	partitions   = flag.Int("partitions", 1, "partitions of the topic")
 	recordBytes  = flag.Int("bytes", 1024, "size of a value, 8 to 1024")
 	seconds      = flag.Float64("seconds", 3, "time to measure")
-	leastRecords = flag.Int("least-records", 0, "records to measure at least, for the workloads callers and lone-*")
+	leastRecords = flag.Int("least-records", 0, "records to measure at least, for the workloads callers, lockstep and lone-*")
 	callerCount  = flag.Int("callers", 1, "callers that each wait for their ack")
 	connections  = flag.Int("connections", 1, "clients that the callers share")
 	routing      = flag.String("routing", "none", "choice of the partition: turn, key or none")
@@ -85,7 +85,7 @@ var (
 	workloads = map[string]func(system) figures{
 		"callers": callers, "delivery": delivery, "settle": settle, "read": read, "stream": stream,
 		"transform": transform, "bulk": bulk, "delivery-beside-open": deliveryBesideOpen, "store": store, "read-once": readOnce,
-		"import": importUntilEOF, "lone-put": lonePut, "lone-transaction": loneTransaction, "lone-job": loneJob,
+		"import": importUntilEOF, "lone-put": lonePut, "lone-transaction": loneTransaction, "lone-job": loneJob, "lockstep": lockstep,
 	}
 )
 

@@ -44,9 +44,8 @@ func callers(s system) figures {
 		running.Wait()
 		return slices.Concat(waits...)
 	}
-	slowBrokerClock()
 	// The first record of a partition opens it, so the warm-up goes round several times.
-	run(warmUpTime(), int64(max(*partitions, *callerCount))*warmUpRounds)
+	run(warmUp, int64(max(*partitions, *callerCount))*warmUpRounds)
 	meter := startMeter()
 	waits := run(measured(), sent.Load()+int64(*leastRecords))
 	result := meter.stop(len(waits)).withPercentiles(waits)
