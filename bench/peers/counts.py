@@ -93,8 +93,8 @@ def main() -> int:
     heading, counted = "\t".join(["load", *COLUMNS]), {}
     print(heading)
     for number, (load, flags) in enumerate(LOADS.items(), 1):
-        # Many callers need one core to arrive together. For a lone one, the end of a time slice would reorder the node.
-        os.sched_setaffinity(0, {max(cores)} if "-callers" in flags else cores)
+        # Only the lone record varies more on one core, where the end of a time slice adds a turn of Raft.
+        os.sched_setaffinity(0, cores if load == "a lone record" else {max(cores)})
         counted[load] = count(arguments.binary.resolve(), flags, TARGET / f"callgrind.out.{number}")
         print(row(load, counted[load]), flush=True)
     if arguments.record:
