@@ -115,7 +115,8 @@ COMPARISONS = (
         "nodes on the same disk and cores. [README.md](README.md#interference) has the method.",
         bound="beside an upload, the store and the node's thread for it take the two cores from the acks. With both at "
         "the idle priority, the p99 meets its goal, and with either alone it hardly does. That priority would stop "
-        "uploads on a busy node.",
+        "uploads on a busy node. "
+        "With the client of a backup on a core of its own, the p99 was a third lower.",
         also=".",
         systems=("Kelda", "second cluster", "Kafka", "Redis"),
         row_bounds={
