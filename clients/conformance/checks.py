@@ -50,16 +50,16 @@ async def soon(what, awaitable):
         raise Failure(f"not within {PATIENCE_SECONDS} s: {what}") from None
 
 
-async def until(what, condition):
+async def until(what, condition, seconds=PATIENCE_SECONDS):
     """Returns the first true value of a function or a coroutine function."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + seconds
     while True:
         value, pause = condition(), 0.05
         if inspect.isawaitable(value):
             value, pause = await value, 0.3
         if value:
             return value
-        require(time.monotonic() < deadline, f"not within {PATIENCE_SECONDS} s: {what}")
+        require(time.monotonic() < deadline, f"not within {seconds} s: {what}")
         await asyncio.sleep(pause)
 
 

@@ -1,6 +1,7 @@
 """Transactions, handlers that return outputs, and unique and repeating jobs."""
 
 import asyncio
+import re
 from typing import Any
 
 from caller import MODES, Files, grants
@@ -8,8 +9,10 @@ from case import Case
 from checks import all_of, is_error, require, same, until
 from cluster import lag
 from member import Job, Member, hold
-from records import numbered, place, record, values
+from records import numbered, place, record, value, values
+from wire import b64, unb64
 
+from .compacted import append
 from .outlasting import warns
 from .producing import WATCH_SECONDS
 from .registry import scenario
@@ -130,6 +133,46 @@ async def delayed_outputs(case: Case) -> None:
     await all_of(*(it.close() for it in (*members, late)))
     same("runs of handlers", [len(it.jobs) for it in (*members, late)], [2, 2, 0])
     same("outputs", sorted(await stored(case, results)), ["0", "0", "1", "1"])
+
+
+@scenario()
+async def traced_outputs(case: Case) -> None:
+    """The handlers share transactions, and each output continues the trace of its own input."""
+    driver, topic = await case.common_driver(), await case.topic(replicas=1)
+
+    def trace(digit: str, **more: str) -> list[dict[str, str]]:
+        texts = {"traceparent": f"00-{digit * 32}-{digit * 16}-01", **more}
+        return [{"key": key, "value": b64(text)} for key, text in texts.items()]
+
+    inputs = {"a": trace("a", tracestate="vendor=1"), "b": trace("b"), "none": [], "own": trace("c", tracestate="v=2")}
+    await append(case.cluster, topic, *(record(text, headers=headers) for text, headers in inputs.items()))
+    span = "(?!0{16})[0-9a-f]{16}"
+    expected = {
+        "a": f"traceparent=00-a{{32}}-{span}-01 tracestate=vendor=1",
+        "b": f"traceparent=00-b{{32}}-{span}-01",
+        "none": "",
+        "own": "traceparent=00-d{32}-d{16}-01",
+    }
+
+    async def play(mode: str, **options: int) -> None:
+        results = await case.topic(1, 1, f"-results-{mode}")
+
+        def decide(job: Job) -> None:
+            if mode == "queue" and job.value == "a" and job.attempt == 1:
+                job.finish("fail")
+            else:
+                job.finish(outputs=[output(results, job.value, headers=trace("d") if job.value == "own" else [])])
+
+        member = Member(driver, topic, mode, decide, transform=True, **options)
+        await caught_up(case, member)
+        await member.close()
+        outputs = await case.cluster.consume(results)
+        same(f"outputs in {mode}", sorted(values(outputs)), sorted(expected))
+        for it in outputs:
+            text = " ".join(sorted(f"{header['key']}={unb64(header['value']).decode()}" for header in it["headers"]))
+            require(re.fullmatch(expected[value(it)], text), f"the output of {value(it)} in {mode} has {text!r}")
+
+    await all_of(play("log"), play("queue", retry_delay_ms=0))
 
 
 @scenario()
