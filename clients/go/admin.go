@@ -42,7 +42,7 @@ func call[Response any](ctx context.Context, c *Client, method string, request p
 
 // invoke also reports whether it has repeated an attempt that may have taken effect.
 func (c *Client) invoke(
-	ctx context.Context, method string, request, response any, isRepeatable bool, options ...grpc.CallOption,
+	ctx context.Context, method string, request proto.Message, response any, isRepeatable bool, options ...grpc.CallOption,
 ) (isInDoubt bool, _ *Error) {
 	ageMax := probeAgeMax
 	if !isRepeatable {
@@ -60,12 +60,14 @@ func (c *Client) invoke(
 			return failure
 		}
 		defer r.cancel(nil)
+		r.uploadBytes.Store(int64(proto.Size(request)))
+		r.join(ctx)
 		if isRepeatable {
 			defer r.doubt(doubtAfter)()
 		}
 		var reached peer.Peer
 		var trailer metadata.MD
-		err := r.conn.Invoke(r.ctx, method, request, response, append(options, grpc.Peer(&reached), grpc.Trailer(&trailer))...)
+		err := r.conn.Invoke(r.announce(ctx), method, request, response, append(options, grpc.Peer(&reached), grpc.Trailer(&trailer))...)
 		if err == nil {
 			return nil
 		}

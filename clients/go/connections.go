@@ -7,7 +7,6 @@ import (
 	"google.golang.org/grpc"
 	grpcbackoff "google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/experimental"
 	"google.golang.org/grpc/keepalive"
 )
@@ -20,6 +19,9 @@ const (
 	connectionsMax = 64
 	// messageBytesMax is the largest request, and room for the fields around its records.
 	messageBytesMax = 17 << 20
+	// transportPatience is the time for a dial, and for the answer to a ping. On a slow link, both wait behind the bytes of others.
+	transportPatience     = 5 * time.Second
+	slowTransportPatience = time.Minute
 )
 
 // lane says which routes may share a connection. Appends that wait for a quota hold up all that their connection sends, so
@@ -38,6 +40,9 @@ type connection struct {
 	lane      lane
 	routes    int
 	transport *transport
+	traffic   traffic
+	// isSlow gives it the slowTransportPatience.
+	isSlow bool
 	// A retired connection takes no more routes, and closes after its last.
 	isRetired bool
 }
@@ -50,8 +55,9 @@ func (c *Client) acquire(n *node, l lane) (*connection, *Error) {
 	if c.life.Err() != nil {
 		return nil, contextError(c.life)
 	}
+	isSlow := n.isSlow()
 	for _, conn := range n.connections {
-		conn.isRetired = conn.isRetired || conn.transport != transport
+		conn.isRetired = conn.isRetired || conn.transport != transport || conn.isSlow != isSlow
 	}
 	c.closeRetired(n)
 	full := 0
@@ -68,11 +74,10 @@ func (c *Client) acquire(n *node, l lane) (*connection, *Error) {
 	if full == connectionsMax {
 		return nil, newError(codes.ResourceExhausted, "the client has %d calls and streams to %s", full*routesMax, n.address)
 	}
-	dialed, err := dial(n.address, transport.credentials)
-	if err != nil {
+	conn := &connection{node: n, lane: l, routes: 1, transport: transport, isSlow: isSlow}
+	if err := conn.dial(); err != nil {
 		return nil, invalid("write the address %q as host:port", n.address).because(err)
 	}
-	conn := &connection{ClientConn: dialed, node: n, lane: l, routes: 1, transport: transport}
 	n.connections = append(n.connections, conn)
 	return conn, nil
 }
@@ -119,18 +124,22 @@ func (c *Client) closeConnection(conn *connection) {
 	c.goroutines.Go(func() { _ = conn.Close() })
 }
 
-func dial(address string, transport credentials.TransportCredentials) (*grpc.ClientConn, error) {
+func (conn *connection) dial() (err error) {
+	patience := transportPatience
+	if conn.isSlow {
+		patience = slowTransportPatience
+	}
 	// Passthrough resolves the name for each connection, so a node that comes back at another IP address is found at once.
-	return grpc.NewClient("passthrough:///"+address,
-		grpc.WithTransportCredentials(transport),
+	conn.ClientConn, err = grpc.NewClient("passthrough:///"+conn.node.address,
+		grpc.WithTransportCredentials(meteredCredentials{conn.transport.credentials, conn}),
 		grpc.WithUserAgent(clientVersion),
 		grpc.WithDisableRetry(),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           grpcbackoff.Config{BaseDelay: backoffFirst, Multiplier: 2, Jitter: 0.5, MaxDelay: time.Second},
-			MinConnectTimeout: 5 * time.Second,
+			MinConnectTimeout: patience,
 		}),
 		// gRPC allows no shorter time.
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: patience}),
 		// One stream can fill the pipe, and a slow reader buffers no more than its window.
 		grpc.WithStaticStreamWindowSize(4<<20),
 		grpc.WithStaticConnWindowSize(16<<20),
@@ -140,4 +149,5 @@ func dial(address string, transport credentials.TransportCredentials) (*grpc.Cli
 		experimental.WithBufferPool(&buffers),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.MaxCallSendMsgSize(messageBytesMax)),
 	)
+	return err
 }

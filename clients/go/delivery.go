@@ -64,6 +64,8 @@ type batch struct {
 	id        uint64
 	partition int32
 	bornAt    time.Time
+	// advancedAt is the last time that the ack of an older batch has renewed its delivery timeout, or zero.
+	advancedAt time.Time
 	// isOpen is set while the batch takes records.
 	isOpen bool
 	// encoded is a RecordSet in memory of the pool. From the first send on, shared counts the references to it.
@@ -80,6 +82,11 @@ type batch struct {
 	// copies counts the appends that may have been written.
 	copies   int
 	refusals int
+	// resets counts the streams that were cut while they carried only this batch.
+	resets int
+	// sentAt is the time of the last copy, and flyingBytes all that was in flight with it.
+	sentAt      time.Time
+	flyingBytes int
 
 	// done is closed after baseOffset or err is set.
 	done       chan struct{}

@@ -102,9 +102,12 @@ func fromStatus(encoded *statuspb.Status) *Error {
 func fromTransport(err error) *Error {
 	e := fromStatus(status.Convert(err).Proto())
 	startsWith := func(prefix string) bool { return strings.HasPrefix(e.Message, prefix) }
-	switch {
-	case e.Reason != "":
+	if e.Reason != "" {
 		return e
+	}
+	switch explained := fromProxy(e); {
+	case explained != nil:
+		return explained
 	case startsWith("grpc: error while marshaling"), startsWith("trying to send message larger"), startsWith("header key "),
 		startsWith("header list size to send"):
 		return invalid("cannot send the request: %s", e.Message)
@@ -170,6 +173,10 @@ func ignoredError(feature string) *Error {
 		feature += "; the topic now exists without it"
 	}
 	return newError(codes.Unimplemented, "the broker is too old, and has ignored the %s: upgrade all nodes", feature)
+}
+
+func timeoutError() *Error {
+	return newError(codes.DeadlineExceeded, "%v", context.DeadlineExceeded).because(context.DeadlineExceeded)
 }
 
 func silenceError(silence time.Duration) *Error {

@@ -80,8 +80,11 @@ func (kv KV) getShared(ctx context.Context, key string) (*keldav1.KeyEntry, erro
 	}
 	s.addUnanswered(topic, 1)
 	defer s.addUnanswered(topic, -1)
-	ctx, cancel := context.WithDeadline(ctx, started.Add(kv.client.timeout))
-	defer cancel()
+	if kv.client.hasOwnTimeout {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, started.Add(kv.client.timeout))
+		defer cancel()
+	}
 	return kv.getAlone(ctx, key)
 }
 

@@ -160,7 +160,7 @@ type writeResponse interface {
 }
 
 // write sets writer, which is a field of request, and makes the call.
-func (kv KV) write(ctx context.Context, method string, request any, writer **keldav1.KeyWriter, response writeResponse) (int64, error) {
+func (kv KV) write(ctx context.Context, method string, request proto.Message, writer **keldav1.KeyWriter, response writeResponse) (int64, error) {
 	c := kv.client
 	*writer = c.writers.take()
 	isInDoubt, err := c.invoke(ctx, method, request, response, true)

@@ -42,6 +42,8 @@ type memberStream struct {
 
 	heartbeat, silenceMax time.Duration
 	sendAt, silentAt      time.Time
+	// next is the wait since the last message.
+	next wait
 	// drain is how long its node has asked to be left alone.
 	drain time.Duration
 }
@@ -136,6 +138,7 @@ func (o *opening) greet(r *route, hello *keldav1.SubscribeHello) error {
 		silenceMax: silenceMax,
 		sendAt:     now,
 		silentAt:   now.Add(silenceMax),
+		next:       r.beginWait(now),
 	}
 	return nil
 }
@@ -171,7 +174,7 @@ func (l *link) check(heard received, now time.Time) *Error {
 		// Also with a message: if this process was frozen, the message is stale.
 		return s.explain(silenceError(s.silenceMax))
 	case heard.message != nil:
-		s.silentAt, l.heardAt = now.Add(s.silenceMax), now
+		s.silentAt, s.next, l.heardAt = now.Add(s.silenceMax), s.beginWait(now), now
 		if drain := heard.message.GetDrain(); drain != nil {
 			s.drain = milliseconds(drain.GetRetryAfterMs())
 		} else if heard.message.GetAssign() == nil {
@@ -179,6 +182,10 @@ func (l *link) check(heard received, now time.Time) *Error {
 			l.pauses = backoff{}
 			l.refusals.end()
 		}
+	default:
+		// Each heartbeat of the member leads here, so the bytes count before the stream is given up, but never afterwards.
+		l.heardAt = latest(l.heardAt, s.aliveAt(s.next))
+		s.silentAt = latest(s.silentAt, l.heardAt.Add(s.silenceMax))
 	}
 	return nil
 }

@@ -24,6 +24,8 @@ const (
 // node is one address, with the result of its last probe.
 type node struct {
 	address string
+	// movedAt is the latest of its connections. Until slowUntil, its link counts as slow.
+	movedAt, slowUntil instant
 	// The client's mutex guards connections; that of nodes guards the rest.
 	connections []*connection
 
@@ -33,6 +35,8 @@ type node struct {
 	// failure is set if it did not answer.
 	failure *Error
 }
+
+func (n *node) isSlow() bool { return time.Now().Before(n.slowUntil.get()) }
 
 // nodes chooses the node for each call. It asks all at the same time, so a dead or frozen one holds nobody up.
 type nodes struct {
@@ -148,6 +152,10 @@ func (ns *nodes) probe(n *node) {
 	}
 	n.isProbing = ns.client.spawn(func() {
 		isReady, failure := ns.ask(n, timeout)
+		if failure != nil && failure.Code == codes.DeadlineExceeded && time.Since(n.movedAt.get()) < timeout {
+			// The answer waits behind a transfer, so the node serves.
+			isReady, failure = true, nil
+		}
 		ns.mu.Lock()
 		defer ns.mu.Unlock()
 		n.isProbing, n.probedAt, n.isReady, n.failure = false, time.Now(), isReady, nil

@@ -60,6 +60,7 @@ func WithTokenFile(path string) ClientOption {
 
 // WithTimeout limits all attempts of one call together, and the time in which a reader must get a new stream, or a member
 // its first. The default is 1 minute. A context may end them earlier. See also [WithReconnectTimeout].
+// The default spares a request or a response that is still moving over a slow link; a timeout that is set does not.
 //
 // Without this option, a reader with [WithFollow] and [Admin.WatchCluster] have that limit only for their first stream. That
 // reader and a [Member] then also wait for a removed grant, and for new credentials in their files.

@@ -1,6 +1,7 @@
 package kelda
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -18,8 +19,8 @@ const (
 	flyingMax = 256
 	// busyRecords in flight make further ones wait for a common batch. With fewer, that saves little and costs a sync.
 	busyRecords = 16
-	// flyingBytesMax keeps appends that wait for a quota from holding up the other calls of their connection.
-	flyingBytesMax = 8 << 20
+	// resetsMax is the number of streams that a proxy must cut at the same batch, before that counts as too large for it.
+	resetsMax = 3
 	// refusalsMax is the number of errors after which a batch is not late for a quota, although its repeats may use one up.
 	refusalsMax = 3
 	// cautiousAcks is for how many acks after invalid records a partition has one batch in flight. Otherwise each refusal would
@@ -39,6 +40,9 @@ type outbox struct {
 	accumulator
 	deliveryTimeout time.Duration
 	isEager         bool
+	// isPatient lets the delivery timeout of a batch begin anew with the ack of an older one.
+	isPatient bool
+	link      sendWindow
 
 	// flying has the batches that have a sequence, in the order of sending. flyingTo has them by partition.
 	flying    []*batch
@@ -68,7 +72,7 @@ func (o *outbox) restart() int32 {
 		o.hasHole, o.isDisowned = false, false
 		clear(o.sequences)
 	}
-	o.unacked = 0
+	o.unacked, o.link.acked = 0, 0
 	for _, b := range o.flying {
 		b.correlationID = 0
 	}
@@ -91,6 +95,14 @@ func (o *outbox) abandon(err *Error) {
 // hasWork reports whether a batch has to be sent, or the epoch has to end.
 func (o *outbox) hasWork() bool { return len(o.waiting) > 0 || o.unacked < len(o.flying) || o.hasHole }
 
+// firstBytes returns the size of the oldest batch in flight, which must arrive before the next ack can come.
+func (o *outbox) firstBytes() int64 {
+	if len(o.flying) == 0 {
+		return 0
+	}
+	return int64(len(o.flying[0].encoded))
+}
+
 func (o *outbox) batches() []*batch { return slices.Concat(o.flying, o.waiting) }
 
 // next returns the batch to send now. Without one, it returns when the next is due, or zero if that is not a matter of time.
@@ -100,13 +112,15 @@ func (o *outbox) next(now time.Time) (b *batch, dueAt time.Time) {
 	}
 	bytes, records := 0, 0
 	for _, b := range o.flying {
-		if b.correlationID == 0 {
-			return o.send(b), time.Time{}
+		if b.correlationID == 0 && bytes >= o.link.limit() {
+			return nil, time.Time{}
+		} else if b.correlationID == 0 {
+			return o.send(b, bytes, now), time.Time{}
 		}
 		bytes, records = bytes+len(b.encoded), records+b.count
 	}
 	o.isRewound = o.isRewound && len(o.flying) > 0
-	if o.hasHole || o.isRewound || bytes >= flyingBytesMax {
+	if o.hasHole || o.isRewound || bytes >= o.link.limit() {
 		return nil, time.Time{}
 	}
 	if o.isEager && records < busyRecords {
@@ -128,10 +142,12 @@ func (o *outbox) next(now time.Time) (b *batch, dueAt time.Time) {
 	o.sequences[b.partition]++
 	o.flying = append(o.flying, b)
 	o.flyingTo[b.partition] = append(o.flyingTo[b.partition], b)
-	return o.send(b), time.Time{}
+	return o.send(b, bytes, now), time.Time{}
 }
 
-func (o *outbox) send(b *batch) *batch {
+// send takes the bytes that are in flight before b.
+func (o *outbox) send(b *batch, ahead int, now time.Time) *batch {
+	b.sentAt, b.flyingBytes = now, ahead+len(b.encoded)
 	o.correlationID++
 	o.unacked++
 	b.correlationID = o.correlationID
@@ -160,12 +176,11 @@ func (o *outbox) ack(ack *keldav1.ProduceAck) *Error {
 		return protocolError("an ack answers no append")
 	}
 	o.unacked--
-	i := slices.IndexFunc(o.flying, func(b *batch) bool { return b.correlationID == ack.GetCorrelationId() })
-	if i < 0 {
+	b := o.flyingWith(ack.GetCorrelationId())
+	if b == nil {
 		// It has expired.
 		return nil
 	}
-	b := o.flying[i]
 	if ack.GetError() != nil {
 		return o.refuse(b, fromStatus(ack.GetError()), ack.GetInvalidRecords())
 	}
@@ -176,6 +191,46 @@ func (o *outbox) ack(ack *keldav1.ProduceAck) *Error {
 	o.land(b)
 	o.caution = max(o.caution-1, 0)
 	o.resolve(b, stored[0].GetBaseOffset(), nil)
+	return nil
+}
+
+// measure learns about the link from an ack, before [outbox.ack] takes it.
+func (o *outbox) measure(ack *keldav1.ProduceAck, now time.Time) {
+	b := o.flyingWith(ack.GetCorrelationId())
+	if b == nil || ack.GetOk() == nil {
+		return
+	}
+	o.link.ack(len(b.encoded), b.flyingBytes, now.Sub(b.sentAt)-milliseconds(ack.GetThrottledMs()))
+	// Older batches get no more time, since their partition may be stuck. On a LAN, no batch waits long enough for this loop.
+	if o.isPatient && now.Sub(b.bornAt) > ackTarget {
+		for _, other := range o.batches() {
+			if other.id > b.id {
+				other.advancedAt = now
+			}
+		}
+	}
+}
+
+// cut takes the failure of a stream for which the broker gave no reason, and sends less on the next.
+func (o *outbox) cut(err *Error) {
+	if o.unacked == 0 || len(o.flying) == 0 {
+		return
+	}
+	o.link.cut()
+	first := o.flying[0]
+	if err.cause != errReset || o.link.acked > 0 || o.unacked > 1 || first.correlationID == 0 || len(first.encoded) < flyingBytesMin {
+		return
+	}
+	if first.resets++; first.resets == resetsMax {
+		refusal := tooLargeForProxy(fmt.Sprintf("a proxy cuts each stream at a batch of %d bytes", len(first.encoded)))
+		o.fail(refusal, func(b *batch) bool { return b == first })
+	}
+}
+
+func (o *outbox) flyingWith(correlationID uint64) *batch {
+	if i := slices.IndexFunc(o.flying, func(b *batch) bool { return b.correlationID == correlationID }); i >= 0 {
+		return o.flying[i]
+	}
 	return nil
 }
 
@@ -245,10 +300,11 @@ func (o *outbox) recall(b *batch) {
 
 // deadline returns the end of a batch's delivery timeout.
 func (o *outbox) deadline(b *batch) time.Time {
-	if b.refusals < refusalsMax && o.renewedAt.After(b.bornAt) {
-		return o.renewedAt.Add(o.deliveryTimeout)
+	since := b.bornAt
+	if b.refusals < refusalsMax {
+		since = latest(since, latest(o.renewedAt, b.advancedAt))
 	}
-	return b.bornAt.Add(o.deliveryTimeout)
+	return since.Add(o.deliveryTimeout)
 }
 
 // expire fails the batches whose deadline is at or before a time. It returns the next deadline, or zero.

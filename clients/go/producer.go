@@ -82,6 +82,7 @@ func (c *Client) NewProducer(ctx context.Context, topic string, options ...Produ
 			accumulator:     accumulator{bufferBytes: config.bufferBytes, linger: config.linger, open: map[int32]*batch{}},
 			deliveryTimeout: config.deliveryTimeout,
 			isEager:         config.isEager,
+			isPatient:       !config.hasOwnTimeout,
 			sequences:       map[int32]int64{},
 			flyingTo:        map[int32][]*batch{},
 		},

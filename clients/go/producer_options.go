@@ -18,6 +18,8 @@ type producerConfig struct {
 	batchBytes, bufferBytes int
 	// isEager lets the batches in flight decide the linger.
 	isEager bool
+	// hasOwnTimeout is set if the program has chosen the delivery timeout.
+	hasOwnTimeout bool
 }
 
 // WithCompression compresses each batch that gets smaller by it. The default is [CompressionNone].
@@ -44,9 +46,10 @@ func WithBufferBytes(bytes int) ProducerOption {
 }
 
 // WithDeliveryTimeout sets how long the producer tries to deliver a batch, from its first record on. The time starts anew
-// while a quota delays the producer. The default is 2 minutes.
+// while a quota delays the producer. The default is 2 minutes, which also start anew with the ack of an older batch: so a backlog
+// outlasts a slow link.
 func WithDeliveryTimeout(timeout time.Duration) ProducerOption {
-	return func(c *producerConfig) { c.deliveryTimeout = timeout }
+	return func(c *producerConfig) { c.deliveryTimeout, c.hasOwnTimeout = timeout, true }
 }
 
 func newProducerConfig(options []ProducerOption) (producerConfig, *Error) {

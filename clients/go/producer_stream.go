@@ -78,9 +78,17 @@ func (p *Producer) update(partitionCount int32, limits *keldav1.Limits) *Error {
 	p.horizon.isStale.Store(true)
 	// A node that lags may not know of the newest partitions.
 	p.outbox.partitionCount = max(p.outbox.partitionCount, partitionCount)
-	p.outbox.batchBytes = min(p.config.batchBytes, int(p.limits.BatchBytesMax))
 	p.outbox.batchRecords = int(p.limits.BatchRecordsMax)
+	p.fitBatches()
 	return nil
+}
+
+// fitBatches keeps further batches within the limit of the topic, and within a window that has shrunk. The caller holds mu.
+func (p *Producer) fitBatches() {
+	p.outbox.batchBytes = min(p.config.batchBytes, int(p.limits.BatchBytesMax))
+	if link := &p.outbox.link; link.wasCut || link.limit() < flyingBytesFirst {
+		p.outbox.batchBytes = min(p.outbox.batchBytes, link.limit())
+	}
 }
 
 // run sends on one stream after another, until ctx ends. Then it fails all that is left.
@@ -168,6 +176,12 @@ func (p *Producer) serve(ctx context.Context, s *produceStream, pauses *backoff)
 	if isEpochOver {
 		return nil
 	}
+	if failure.Reason == "" && failure.Retryable {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.outbox.cut(failure)
+		p.announce()
+	}
 	return failure
 }
 
@@ -190,6 +204,7 @@ func (p *Producer) transmit(s *produceStream) (isEpochOver bool) {
 			continue
 		}
 		if p.outbox.unacked == 1 {
+			s.uploadBytes.Store(p.outbox.firstBytes())
 			s.watchdog.restart(true)
 		}
 		sent := b.lend()
@@ -216,7 +231,10 @@ func (p *Producer) receive(s *produceStream, pauses *backoff) error {
 			p.outbox.renewedAt = time.Now()
 		}
 		if ack != nil {
+			p.outbox.measure(ack, time.Now())
 			failure = p.outbox.ack(ack)
+			s.uploadBytes.Store(p.outbox.firstBytes())
+			p.fitBatches()
 		}
 		if ack.GetOk() != nil {
 			p.trouble, *pauses = nil, backoff{}

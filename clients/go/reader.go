@@ -13,6 +13,9 @@ import (
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
 
+// smallMessageBytes is the size of a reader's messages after a stream has broken within its first.
+const smallMessageBytes = 64 << 10
+
 // Reader reads a topic: each partition in order, and no record twice. It resumes by itself when its stream breaks, and reads
 // only a few MiB ahead of the program. With [WithFollow] it outlasts any outage, and waits for a removed grant and for new
 // credentials in their files, unless the client has [WithTimeout].
@@ -258,12 +261,17 @@ func (f *feed) serve(ctx context.Context) *Error {
 	defer r.cancel(nil)
 	defer context.AfterFunc(ctx, func() { r.cancel(nil) })()
 	silence := silentHeartbeatsMax * milliseconds(f.started.GetHeartbeatIntervalMs())
-	for {
+	f.first.MessageBytesMax = 0
+	for isFirst := true; ; isFirst = false {
 		// The time that the program takes is no silence.
 		stop := r.limitSilence(silence)
 		message, err := f.lender.receive(f.rpc)
 		stop()
 		if err != nil {
+			if isFirst && r.aliveAt(r.born).After(r.born.since) {
+				// The link may never last for a whole message.
+				f.first.MessageBytesMax = smallMessageBytes
+			}
 			return r.explain(err)
 		}
 		if message.GetEnd() == nil {

@@ -38,7 +38,7 @@ func (b *backoff) level() slog.Level {
 // retry makes a call, or opens a first stream. It repeats attempt until that succeeds, fails for good, or runs out of time. The
 // context of attempt ends with ctx, and after the client's timeout.
 func (c *Client) retry(ctx context.Context, attempt func(context.Context) *Error) *Error {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	log := waitLog{logger: c.logger, subject: "a call", name: c.servers, reminder: &c.callReminder, since: time.Now()}
 	err := c.persist(ctx, &backoff{}, &log, nil, attempt)
@@ -100,7 +100,7 @@ func (r *resumption) succeed() {
 // persist repeats attempt until it succeeds, fails for good, or ctx ends. If last is not nil, it starts with the pause after
 // that error. The log may be nil.
 func (c *Client) persist(ctx context.Context, b *backoff, log *waitLog, last *Error, attempt func(context.Context) *Error) *Error {
-	deadline, hasDeadline := ctx.Deadline()
+	deadline, hasDeadline := deadlineOf(ctx)
 	for {
 		if last != nil {
 			if !last.Retryable || hasDeadline && last.RetryAfter >= time.Until(deadline) {

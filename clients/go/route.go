@@ -3,6 +3,7 @@ package kelda
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -27,6 +28,10 @@ type route struct {
 	token  string
 	ctx    context.Context
 	cancel context.CancelCauseFunc
+	// born is the wait for its first message.
+	born wait
+	// uploadBytes is the size of the request, or of the oldest append without an ack.
+	uploadBytes atomic.Int64
 }
 
 func (c *Client) newRoute(ctx context.Context, n *node, l lane) (*route, *Error) {
@@ -37,10 +42,12 @@ func (c *Client) newRoute(ctx context.Context, n *node, l lane) (*route, *Error)
 	ctx, token := c.tokens.authorize(ctx)
 	ctx, cancel := context.WithCancelCause(ctx)
 	release := sync.OnceFunc(func() { c.release(conn) })
-	return &route{client: c, conn: conn, token: token, ctx: ctx, cancel: func(cause error) {
+	r := &route{client: c, conn: conn, token: token, ctx: ctx, cancel: func(cause error) {
 		cancel(cause)
 		release()
-	}}, nil
+	}}
+	r.born = r.beginWait(time.Now())
+	return r, nil
 }
 
 // openStream makes one attempt to open a stream: greet must open it on the route, and read its first message. The stream
@@ -54,6 +61,7 @@ func (c *Client) openStream(ctx context.Context, l lane, greet func(*route) erro
 	if failure != nil {
 		return nil, failure
 	}
+	r.join(ctx)
 	unlink := context.AfterFunc(ctx, func() { r.cancel(ending{contextError(ctx)}) })
 	defer r.limitSilence(answerTimeout)()
 	defer r.doubt(doubtAfter)()
@@ -67,11 +75,6 @@ func (c *Client) openStream(ctx context.Context, l lane, greet func(*route) erro
 		return nil, r.explain(err)
 	}
 	return r, nil
-}
-
-// limitSilence cancels the route unless stop is called in time.
-func (r *route) limitSilence(silence time.Duration) (stop func() bool) {
-	return time.AfterFunc(silence, func() { r.cancel(ending{silenceError(silence)}) }).Stop
 }
 
 // doubt cancels the route if, before stop is called, it turns out that its node cannot serve while another one can. The first
@@ -120,6 +123,7 @@ func (r *route) explain(err error) *Error {
 			failure = r.client.distrust(r.conn.node, failure)
 		}
 	}
+	r.blameLink(failure)
 	if failure.cause == errSilence {
 		r.client.retire(r.conn)
 	}

@@ -11,9 +11,9 @@ type watchdog struct {
 	route *route
 
 	mu sync.Mutex
-	// owedSince is zero while the node owes nothing.
-	owedSince time.Time
-	willLook  bool
+	// owed is zero while the node owes nothing.
+	owed     wait
+	willLook bool
 	// disarm stops the timers of the last look, or is nil.
 	disarm func()
 }
@@ -25,10 +25,10 @@ func (w *watchdog) restart(isOwed bool) {
 	if w.disarm != nil {
 		w.disarm()
 	}
-	if w.owedSince, w.disarm = (time.Time{}), nil; !isOwed {
+	if w.owed, w.disarm = (wait{}), nil; !isOwed {
 		return
 	}
-	if w.owedSince = time.Now(); !w.willLook {
+	if w.owed = w.route.beginWait(time.Now()); !w.willLook {
 		w.willLook = true
 		time.AfterFunc(doubtAfter, w.look)
 	}
@@ -37,14 +37,13 @@ func (w *watchdog) restart(isOwed bool) {
 func (w *watchdog) look() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.willLook = false; w.owedSince.IsZero() {
+	if w.willLook = false; w.owed.since.IsZero() {
 		return
 	}
-	waited := time.Since(w.owedSince)
-	silence := time.AfterFunc(answerTimeout-waited, func() { w.route.cancel(ending{silenceError(answerTimeout)}) })
-	stopDoubt := w.route.doubt(doubtAfter - waited)
+	stopSilence := w.route.limitWait(w.owed, answerTimeout)
+	stopDoubt := w.route.doubt(doubtAfter - time.Since(w.owed.since))
 	w.disarm = func() {
-		silence.Stop()
+		stopSilence()
 		stopDoubt()
 	}
 }

@@ -11,7 +11,7 @@ func TestTheWatchdogCountsFromTheLastAnswerAndOnlyWhileOneIsOwed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		defer cancel(nil)
-		w := watchdog{route: &route{client: &Client{nodes: &nodes{all: []*node{{}}}}, ctx: ctx, cancel: cancel}}
+		w := watchdog{route: &route{client: &Client{nodes: &nodes{all: []*node{{}}}}, conn: &connection{node: &node{}}, ctx: ctx, cancel: cancel}}
 		for _, wait := range []time.Duration{doubtAfter / 3, answerTimeout - 1} {
 			for range 4 {
 				w.restart(true)

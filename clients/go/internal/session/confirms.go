@@ -22,7 +22,9 @@ func (s *Session) seal() {
 		settle := &keldav1.SubscribeSettle{CorrelationId: s.correlationID, Settlements: s.leases.settlements.take()}
 		request.Message = &keldav1.SubscribeRequest_Settle{Settle: settle}
 	}
-	s.unconfirmed = append(s.unconfirmed, request)
+	if s.unconfirmed = append(s.unconfirmed, request); len(s.unconfirmed) == 1 {
+		s.confirmOwedAt = s.now
+	}
 }
 
 func (s *Session) confirm(confirm *keldav1.SubscribeConfirm, now time.Time) error {
@@ -33,6 +35,8 @@ func (s *Session) confirm(confirm *keldav1.SubscribeConfirm, now time.Time) erro
 	request := s.unconfirmed[0]
 	s.unconfirmed = slices.Delete(s.unconfirmed, 0, 1)
 	s.sentCount--
+	s.pace.confirm(now.Sub(s.confirmOwedAt))
+	s.confirmOwedAt = now
 	refused := confirm.GetOutcome().GetRefusedIndexes()
 	for i, settlement := range request.GetSettle().GetSettlements() {
 		s.leases.confirm(settlement, slices.Contains(refused, int32(i)), now)

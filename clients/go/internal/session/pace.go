@@ -6,6 +6,8 @@ const (
 	// workAhead is how much work an adaptive prefetch holds. It covers round trips, and keeps little from idle members.
 	workAhead   = 100 * time.Millisecond
 	prefetchMax = 256
+	// lateConfirm has waited behind records on a slow link.
+	lateConfirm = 2 * time.Second
 )
 
 // pace measures the handlers of a queue, for an adaptive prefetch.
@@ -27,6 +29,13 @@ func (p *pace) measure(job *Job, isAcked bool) {
 	if isAcked {
 		p.earned = min(p.earned+len(job.Items), prefetchMax)
 	} else {
+		p.earned /= 2
+	}
+}
+
+// confirm takes the wait for a confirm. The leases of records run while they are on the link, where nobody can extend them.
+func (p *pace) confirm(waited time.Duration) {
+	if waited > lateConfirm {
 		p.earned /= 2
 	}
 }

@@ -57,6 +57,8 @@ type Session struct {
 	unconfirmed   []*keldav1.SubscribeRequest
 	sentCount     int
 	correlationID uint64
+	// confirmOwedAt is since when the session waits for the next confirm.
+	confirmOwedAt time.Time
 	isStopped     bool
 }
 
