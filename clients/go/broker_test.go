@@ -55,6 +55,9 @@ func (b *broker) CreateTopic(_ context.Context, request *keldav1.CreateTopicRequ
 }
 
 func (b *broker) GetTopic(ctx context.Context, _ *keldav1.GetTopicRequest) (*keldav1.GetTopicResponse, error) {
+	if b.call == nil {
+		return &keldav1.GetTopicResponse{}, nil
+	}
 	return &keldav1.GetTopicResponse{Topic: &keldav1.Topic{Config: b.config}}, b.call(ctx)
 }
 
@@ -64,6 +67,9 @@ func (b *broker) DeleteTopic(ctx context.Context, _ *keldav1.DeleteTopicRequest)
 
 func (b *broker) ListTopics(_ context.Context, request *keldav1.ListTopicsRequest) (*keldav1.ListTopicsResponse, error) {
 	next := map[string]string{"": "b", "b": "c"}[request.PageToken]
+	if request.Prefix == "unmatched" {
+		return &keldav1.ListTopicsResponse{}, nil
+	}
 	if request.Prefix == "endless" {
 		next = "b"
 	}

@@ -35,8 +35,8 @@ type Client struct {
 	callReminder reminder
 	// warnings is behind the logger, unless the program has given its own.
 	warnings *warnings
-	// grace is stopGrace, which tests shorten.
-	grace time.Duration
+	// grace is stopGrace. Tests shorten it, and topicGrace.
+	grace, topicGrace time.Duration
 
 	// life ends with Close.
 	life context.Context
@@ -100,6 +100,7 @@ func newClient(lists []string, config clientConfig) (*Client, *Error) {
 		logger:        config.logger,
 		warnings:      &warnings{},
 		grace:         stopGrace,
+		topicGrace:    topicGrace,
 		gets:          getSharer{topics: map[string]*topicGets{}},
 		tracer:        config.tracerProvider.Tracer(modulePath),
 	}
