@@ -2,10 +2,19 @@ package io.kelda.client;
 
 import io.kelda.v1.LogRecord;
 import java.util.List;
+import java.util.Set;
 
-/** Spans of one producer or member. This type knows nothing of OpenTelemetry, and does nothing. */
+/**
+ * Spans of one producer or member. This type knows nothing of OpenTelemetry, and makes none: it
+ * only copies the trace of a handler's input to the records that the handler sends.
+ */
 class Tracing {
   private static final boolean HAS_API = hasApi();
+  private static final String PARENT = "traceparent";
+  private static final Set<String> KEYS = Set.of(PARENT, "tracestate");
+
+  /** The record of the current handler, if that has a trace. */
+  private static final ScopedValue<LogRecord> INPUT = ScopedValue.newInstance();
 
   /** The call of a handler. */
   interface Work {
@@ -18,17 +27,39 @@ class Tracing {
 
   /** The record to send in place of {@code record}. Its span ends with {@code result}. */
   LogRecord send(String topic, LogRecord record, Result<Receipt> result) {
-    return record;
+    return propagate(record);
   }
 
   /** The record with the current trace, and without a span of its own. */
   LogRecord propagate(LogRecord record) {
-    return record;
+    if (!INPUT.isBound() || isTraced(record)) {
+      return record;
+    }
+    var trace = INPUT.get().getHeadersList().stream().filter(it -> KEYS.contains(it.getKey()));
+    return record.toBuilder().addAllHeaders(trace.toList()).build();
   }
 
   /** Calls a handler. */
   void process(String group, List<StoredRecord> records, Work work) throws Exception {
-    work.run();
+    LogRecord input = records.getFirst().message();
+    if (!isTraced(input)) {
+      work.run();
+      return;
+    }
+    ScopedValue.where(INPUT, input)
+        .call(() -> {
+          work.run();
+          return null;
+        });
+  }
+
+  private static boolean isTraced(LogRecord record) {
+    for (int index = 0; index < record.getHeadersCount(); index++) {
+      if (record.getHeaders(index).getKey().equals(PARENT)) {
+        return true;
+      }
+    }
+    return false;
   }
 
   private static boolean hasApi() {

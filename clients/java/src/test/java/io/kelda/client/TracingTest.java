@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
+import com.google.protobuf.ByteString;
 import io.kelda.v1.LogRecord;
 import io.opentelemetry.api.trace.Span;
 import io.opentelemetry.api.trace.SpanContext;
@@ -42,6 +43,26 @@ class TracingTest {
           traced.getHeaders(0).getValue().toStringUtf8());
       assertSame(traced, tracing.send("t", traced, Fixtures.result()));
     }
+  }
+
+  @Test
+  void withoutOpenTelemetryTheOutputsOfAHandlerGetTheTraceOfItsInput() throws Exception {
+    var tracing = new Tracing();
+    var traced = RECORD.toBuilder();
+    traced.addHeadersBuilder().setKey("traceparent").setValue(ByteString.copyFromUtf8("parent"));
+    traced.addHeadersBuilder().setKey("tracestate").setValue(ByteString.copyFromUtf8("state"));
+    LogRecord output = traced.build();
+    traced.addHeadersBuilder().setKey("other");
+    var input = new StoredRecord("t", 0, 1, 1, Instant.EPOCH, traced.build());
+    tracing.process(
+        "g",
+        List.of(input),
+        () -> {
+          assertEquals(output, tracing.propagate(RECORD));
+          assertEquals(output, new Tracing().send("t", RECORD, Fixtures.result()));
+          assertSame(output, tracing.propagate(output));
+        });
+    assertSame(RECORD, tracing.propagate(RECORD));
   }
 
   @Test
