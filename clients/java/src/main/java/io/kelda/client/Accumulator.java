@@ -52,6 +52,7 @@ final class Accumulator {
   private long weight;
   private Limits limits;
   private int partitionCount;
+  private int windowBytes = Integer.MAX_VALUE;
 
   /** The batch that takes records without a key, or the last one that did. */
   private Batch sticky;
@@ -68,6 +69,11 @@ final class Accumulator {
     this.limits = limits;
     // A node may lag behind the one before it, and a topic never loses partitions.
     this.partitionCount = Math.max(this.partitionCount, partitionCount);
+  }
+
+  /** Keeps further batches within a window that has shrunk. */
+  void fit(int windowBytes) {
+    this.windowBytes = windowBytes;
   }
 
   /** The topic is another one, which may have fewer partitions. No batch may be left. */
@@ -196,9 +202,9 @@ final class Accumulator {
     return batch;
   }
 
-  /** Lets the delivery timeouts begin anew. */
-  void renew(long now) {
-    waiting.forEach(batch -> batch.waitsSince = now);
+  /** Lets the delivery timeouts begin anew, from a batch on. */
+  void renew(long firstId, long now) {
+    waiting.stream().filter(it -> it.id >= firstId).forEach(batch -> batch.waitsSince = now);
   }
 
   void resolve(Batch batch) {
@@ -237,7 +243,8 @@ final class Accumulator {
   }
 
   private boolean fits(Batch batch, int size) {
-    return batch.size() + size <= Math.min(batchBytes, limits.getBatchBytesMax())
+    return batch.size() + size
+            <= Math.min(Math.min(batchBytes, windowBytes), limits.getBatchBytesMax())
         && batch.count() < limits.getBatchRecordsMax();
   }
 }

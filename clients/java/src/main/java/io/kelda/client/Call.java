@@ -1,6 +1,6 @@
 package io.kelda.client;
 
-import io.grpc.CallOptions;
+import com.google.protobuf.MessageLite;
 import io.grpc.ChannelCredentials;
 import io.grpc.ClientCall;
 import io.grpc.Metadata;
@@ -9,7 +9,6 @@ import io.grpc.Status;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentLinkedQueue;
-import java.util.concurrent.TimeUnit;
 
 /**
  * One attempt of a call or a stream: chooses a node, sends the first message, and notices silence.
@@ -27,6 +26,12 @@ final class Call<Q, R> implements AutoCloseable {
   /** Messages that gRPC may hand over before the owner takes them. */
   private static final int PREFETCH = 2;
 
+  /** Unlike a deadline of gRPC, this header alone does not end the call on this side. */
+  private static final Metadata.Key<String> TIMEOUT =
+      Metadata.Key.of("grpc-timeout", Metadata.ASCII_STRING_MARSHALLER);
+
+  private static final long TIMEOUT_VALUE_MAX = 99_999_999;
+
   private final Nodes nodes;
   private final MethodDescriptor<Q, R> method;
   private final Q first;
@@ -37,6 +42,7 @@ final class Call<Q, R> implements AutoCloseable {
 
   private final long startAt;
   private long deadline;
+  private boolean isElastic;
   private CompletableFuture<Node.Health> choice;
   private Node node;
   private ClientCall<Q, R> call;
@@ -44,6 +50,10 @@ final class Call<Q, R> implements AutoCloseable {
   private ChannelCredentials credentials;
 
   private long heardAt;
+
+  /** The bytes that must reach the node before it can answer. */
+  private long uploadBytes;
+
   private long silenceMax = Clock.NEVER;
   private boolean mayDoubt = true;
   private long doubtAt = Clock.NEVER;
@@ -78,16 +88,21 @@ final class Call<Q, R> implements AutoCloseable {
     R message = inbox.poll();
     if (message != null) {
       call.request(1);
+      if (deadline != Clock.NEVER) {
+        node.traffic().uploaded(uploadBytes, now - heardAt);
+        uploadBytes = 0;
+      }
       deadline = Clock.NEVER;
       heard(now);
       return message;
     }
     if (ended != null) {
       blame(ended);
+      blameLink(ended, now);
       throw ended;
     }
-    if (now >= deadline) {
-      throw node == null ? KeldaException.timeout("no node answered in time") : node.fellSilent();
+    if (now >= giveUpAt()) {
+      throw node == null ? KeldaException.timeout("no node answered in time") : fellSilent();
     }
     if (call != null) {
       requireAlive(now);
@@ -100,7 +115,7 @@ final class Call<Q, R> implements AutoCloseable {
 
   /** When {@link #poll} has something to do that no signal announces. */
   long wakeAt() {
-    return Math.min(deadline, choice == null ? startAt : Math.min(silentAt(), doubtAt));
+    return Math.min(giveUpAt(), choice == null ? startAt : Math.min(silentAt(), doubtAt));
   }
 
   /** Since when its owner has waited, if it has failed with this error now. */
@@ -116,12 +131,31 @@ final class Call<Q, R> implements AutoCloseable {
   /** Throws if the call has been silent for too long, also if messages wait: they may be stale. */
   void requireAlive(long now) {
     if (now >= silentAt()) {
-      throw node.fellSilent();
+      throw fellSilent();
     }
   }
 
-  /** Says whether the node owes an answer. The silence counts from when it began to. */
-  void expectAnswer(boolean isOwed) {
+  /** The time of the last message, or of the last bytes behind which the next may wait. */
+  long aliveAt() {
+    return node == null ? heardAt : node.traffic().aliveAt(heardAt, silenceMax);
+  }
+
+  /** Whether bytes have moved since the last message. */
+  boolean isInTransfer() {
+    return aliveAt() > heardAt;
+  }
+
+  /** Takes the time from the start of an upload on this stream to its answer. */
+  void uploaded(long bytes, long took) {
+    node.traffic().uploaded(bytes, took);
+  }
+
+  /**
+   * Says whether the node owes an answer, and how many bytes it needs for that. The silence counts
+   * from when it began to owe one.
+   */
+  void expectAnswer(boolean isOwed, long uploadBytes) {
+    this.uploadBytes = uploadBytes;
     long limit = isOwed ? ANSWER_MS : Clock.NEVER;
     if (limit != silenceMax) {
       silenceMax = limit;
@@ -140,6 +174,11 @@ final class Call<Q, R> implements AutoCloseable {
   /** Only before the first answer. */
   void postpone(long deadline) {
     this.deadline = deadline;
+  }
+
+  /** Lets a request or a response that is still on the way outlast the deadline. */
+  void spareTransfers() {
+    isElastic = true;
   }
 
   /** Waits for the answer until the deadline, because no other node could be asked instead. */
@@ -176,7 +215,8 @@ final class Call<Q, R> implements AutoCloseable {
 
   /** Whether a node may have got the first message. */
   boolean wasSent() {
-    return call != null;
+    KeldaException ended = end;
+    return call != null && (ended == null || !Proxies.isUnprocessed(ended));
   }
 
   /** Whether another attempt may end otherwise than this one. */
@@ -212,16 +252,21 @@ final class Call<Q, R> implements AutoCloseable {
       return;
     }
     nodes.requireAnswer(chosen);
-    CallOptions options = CallOptions.DEFAULT;
+    node = chosen.node();
+    heardAt = now;
+    uploadBytes = first instanceof MessageLite it ? it.getSerializedSize() : 0;
+    var headers = new Metadata();
     if (method.getType() == MethodDescriptor.MethodType.UNARY) {
-      options = options.withDeadlineAfter(deadline - now, TimeUnit.MILLISECONDS);
+      long left = giveUpAt() - now;
+      headers.put(
+          TIMEOUT,
+          left <= TIMEOUT_VALUE_MAX ? left + "m" : Math.min(left / 1_000, TIMEOUT_VALUE_MAX) + "S");
     } else {
       silenceMax = ANSWER_MS;
     }
-    node = chosen.node();
     bearer = nodes.token().current();
     credentials = nodes.tls().current();
-    call = node.start(method, options, bearer, first, new Listener());
+    call = node.start(method, headers, bearer, first, new Listener());
     call.request(PREFETCH);
     heard(Clock.now());
   }
@@ -233,18 +278,47 @@ final class Call<Q, R> implements AutoCloseable {
   }
 
   private long silentAt() {
-    return silenceMax == Clock.NEVER ? Clock.NEVER : heardAt + silenceMax;
+    return silenceMax == Clock.NEVER ? Clock.NEVER : aliveAt() + silenceMax + uploadTime();
+  }
+
+  private long giveUpAt() {
+    if (!isElastic || node == null || deadline == Clock.NEVER) {
+      return deadline;
+    }
+    return Math.max(deadline + uploadTime(), isInTransfer() ? aliveAt() + ANSWER_MS : 0);
+  }
+
+  private long uploadTime() {
+    return node.traffic().uploadTime(uploadBytes);
+  }
+
+  private KeldaException fellSilent() {
+    if (uploadBytes >= Traffic.LARGE_BYTES) {
+      node.traffic().doubtSpeed();
+    }
+    return node.fellSilent();
+  }
+
+  /** An older broker gives no sign during an upload, and a ping may wait behind any transfer. */
+  private void blameLink(KeldaException error, long now) {
+    boolean isBusy =
+        uploadBytes >= Traffic.LARGE_BYTES || now - node.traffic().movedAt() < DOUBT_MS;
+    String message = error.getMessage();
+    if (isBusy
+        && (message.startsWith("Keepalive failed") || message.contains("Connection timed out"))) {
+      node.traffic().congest(now);
+    }
   }
 
   private void pursueDoubt(long now) {
     if (now >= doubtAt) {
       doubtAt = Clock.NEVER;
-      doubt = nodes.isLost(node);
+      doubt = nodes.isLost(node, uploadTime() > 0);
       doubt.thenRun(signal::raise);
     }
     if (doubt != null && doubt.isDone()) {
       if (doubt.join()) {
-        throw node.fellSilent();
+        throw fellSilent();
       }
       doubt = null;
       doubtAt = now + DOUBT_MS;

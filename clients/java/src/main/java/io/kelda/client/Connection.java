@@ -8,10 +8,14 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
 
-/** The channel to one address. A new one takes over when the files of TLS change. */
+/**
+ * The channel to one address. A new one takes over when the files of TLS change, or the patience of
+ * keepalive.
+ */
 final class Connection {
   private static final int MESSAGE_BYTES_MAX = 17 << 20;
   private static final long KEEPALIVE_S = 10;
+  private static final long CONGESTED_KEEPALIVE_S = 120;
 
   /** Another thread may just have taken the old channel for a call. */
   private static final Executor AFTER_GRACE =
@@ -19,23 +23,26 @@ final class Connection {
 
   private final String address;
   private final Tls tls;
+  private final Traffic traffic;
 
   /** The last is in use. The others close after their last stream. */
   private final List<ManagedChannel> channels = new ArrayList<>();
 
   private ChannelCredentials credentials;
+  private boolean isCongested;
   private boolean isClosed;
 
-  Connection(String address, Tls tls) {
+  Connection(String address, Tls tls, Traffic traffic) {
     this.address = address;
     this.tls = tls;
+    this.traffic = traffic;
     open(tls.current());
   }
 
   synchronized ManagedChannel channel() {
     ManagedChannel last = channels.get(channels.size() - 1);
     ChannelCredentials latest = tls.current();
-    if (isClosed || latest == credentials) {
+    if (isClosed || (latest == credentials && isCongested == traffic.isCongested(Clock.now()))) {
       return last;
     }
     ManagedChannel next = open(latest);
@@ -54,12 +61,13 @@ final class Connection {
 
   private ManagedChannel open(ChannelCredentials latest) {
     credentials = latest;
+    isCongested = traffic.isCongested(Clock.now());
     ManagedChannel channel =
         Channels.builder(address, latest)
             .userAgent(Client.VERSION)
             .maxInboundMessageSize(MESSAGE_BYTES_MAX)
             .keepAliveTime(KEEPALIVE_S, TimeUnit.SECONDS)
-            .keepAliveTimeout(KEEPALIVE_S, TimeUnit.SECONDS)
+            .keepAliveTimeout(isCongested ? CONGESTED_KEEPALIVE_S : KEEPALIVE_S, TimeUnit.SECONDS)
             .disableRetry()
             .disableServiceConfigLookUp()
             // Listeners only hand messages over.

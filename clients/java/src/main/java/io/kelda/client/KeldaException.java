@@ -24,8 +24,9 @@ import java.util.Set;
  * no reason. Their codes are DEADLINE_EXCEEDED for a timeout, UNAVAILABLE without a connection,
  * CANCELLED after a close or an interrupt, DATA_LOSS for a damaged batch, INVALID_ARGUMENT for a
  * record, a value or a position that it refuses, FAILED_PRECONDITION for a missing codec,
- * UNIMPLEMENTED if an older broker has ignored a schema or a filter, and UNKNOWN if a close raises
- * the exception of a handler or a listener, which is then the cause.
+ * RESOURCE_EXHAUSTED for a request that is too large for a proxy, UNIMPLEMENTED if an older broker
+ * has ignored a schema or a filter, and UNKNOWN if a close raises the exception of a handler or a
+ * listener, which is then the cause.
  */
 public final class KeldaException extends RuntimeException {
   private static final long serialVersionUID = 1;
@@ -115,8 +116,9 @@ public final class KeldaException extends RuntimeException {
         };
     String message = Objects.requireNonNullElse(status.getDescription(), "the stream has ended");
     Throwable cause = status.getCause();
-    return new KeldaException(
-        code, cause == null ? message : message + ": " + cause.getMessage(), cause);
+    return Proxies.explain(
+        new KeldaException(
+            code, cause == null ? message : message + ": " + cause.getMessage(), cause));
   }
 
   /** Tells an error again on another thread, with its code and its details. */

@@ -177,6 +177,9 @@ final class Link<Q, R> implements AutoCloseable {
 
   private void prepare(Q first, long startAt) {
     call = new Call<>(nodes, method, first, signal, startAt, patience.deadline());
+    if (patience.isElastic()) {
+      call.spareTransfers();
+    }
     if (isSafe != null) {
       call.commit();
     }

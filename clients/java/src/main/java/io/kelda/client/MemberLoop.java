@@ -163,6 +163,9 @@ final class MemberLoop {
       callbacks.startHandlers();
       send(Clock.now());
     }
+    if (link.isOpen()) {
+      lostAt = Math.max(lostAt, link.call().aliveAt() + sessionTimeout);
+    }
     isInDoubt = Clock.now() >= lostAt;
     if (isInDoubt) {
       session.requestStop();

@@ -24,6 +24,10 @@ final class Node {
   /** Replaces it after no node has answered, until one answers quickly: all may be slow. */
   private static final long SLOW_PROBE_MS = 8_000;
 
+  /** A probe beside an upload may take so many times as long as the last: their queue grows. */
+  private static final int QUEUE_GROWTH = 8;
+
+  private static final long QUEUED_PROBE_MS_MAX = 60_000;
   private static final long SHUN_MS = 5_000;
   private static final Metadata.Key<String> AUTHORIZATION =
       Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
@@ -41,11 +45,18 @@ final class Node {
   record Health(Node node, State state, KeldaException error) {}
 
   private final String address;
+  private final Traffic traffic = new Traffic();
   private final Connection connection;
+
+  /** For probes that would wait behind an upload. It connects only for them. */
+  private final Connection bypass;
+
   private final Tls tls;
   private final Token token;
   private final AtomicReference<CompletableFuture<Health>> probe = new AtomicReference<>();
+  private final AtomicReference<CompletableFuture<Health>> bypassProbe = new AtomicReference<>();
   private volatile long shunnedUntil;
+  private volatile long lastProbeTook;
 
   /** Shared by all nodes of a client. */
   private final AtomicBoolean areSlow;
@@ -55,24 +66,40 @@ final class Node {
     this.tls = tls;
     this.token = token;
     this.areSlow = areSlow;
-    this.connection = new Connection(address, tls);
+    this.connection = new Connection(address, tls, traffic);
+    this.bypass = new Connection(address, tls, traffic);
+  }
+
+  Traffic traffic() {
+    return traffic;
   }
 
   /** Starts a call and sends its first message. */
   <Q, R> ClientCall<Q, R> start(
       MethodDescriptor<Q, R> method,
-      CallOptions options,
+      Metadata headers,
       String bearer,
       Q first,
       ClientCall.Listener<R> listener) {
-    var headers = new Metadata();
+    var options = CallOptions.DEFAULT.withStreamTracerFactory(traffic);
+    return start(connection.channel(), method, options, headers, bearer, first, listener);
+  }
+
+  private static <Q, R> ClientCall<Q, R> start(
+      ManagedChannel channel,
+      MethodDescriptor<Q, R> method,
+      CallOptions options,
+      Metadata headers,
+      String bearer,
+      Q first,
+      ClientCall.Listener<R> listener) {
     if (!bearer.isEmpty()) {
       headers.put(AUTHORIZATION, "Bearer " + bearer);
     }
     // In a gRPC server, the call would otherwise end with the request that happens to start it.
     Context outer = Context.ROOT.attach();
     try {
-      ClientCall<Q, R> call = connection.channel().newCall(method, options);
+      ClientCall<Q, R> call = channel.newCall(method, options);
       call.start(listener, headers);
       call.sendMessage(first);
       if (method.getType().clientSendsOneMessage()) {
@@ -86,27 +113,33 @@ final class Node {
 
   /** Asks for the node's status, unless that question is on its way. The future never fails. */
   CompletableFuture<Health> probe() {
+    return probe(connection, probe, areSlow.get() ? SLOW_PROBE_MS : PROBE_MS);
+  }
+
+  /** As {@link #probe}, on another connection than that of an upload. */
+  CompletableFuture<Health> probeBesideUpload() {
+    long limit = Math.clamp(QUEUE_GROWTH * lastProbeTook, PROBE_MS, QUEUED_PROBE_MS_MAX);
+    return probe(bypass, bypassProbe, limit);
+  }
+
+  private CompletableFuture<Health> probe(
+      Connection way, AtomicReference<CompletableFuture<Health>> slot, long limit) {
     var fresh = new CompletableFuture<Health>();
-    var running = probe.compareAndExchange(null, fresh);
+    var running = slot.compareAndExchange(null, fresh);
     if (running != null) {
       return running;
     }
     tls.takeRejection(address);
-    ManagedChannel channel = connection.channel();
+    ManagedChannel channel = way.channel();
     if (channel.getState(false) == ConnectivityState.TRANSIENT_FAILURE) {
       // The pauses of gRPC grow to minutes, and our callers have their own.
       channel.enterIdle();
     }
-    long limit = areSlow.get() ? SLOW_PROBE_MS : PROBE_MS;
     var options = CallOptions.DEFAULT.withDeadlineAfter(limit, TimeUnit.MILLISECONDS);
     var request = GetStatusRequest.getDefaultInstance();
-    start(
-            ClusterServiceGrpc.getGetStatusMethod(),
-            options,
-            token.current(),
-            request,
-            new Answer(fresh))
-        .request(1);
+    var method = ClusterServiceGrpc.getGetStatusMethod();
+    var answer = new Answer(slot, fresh);
+    start(channel, method, options, new Metadata(), token.current(), request, answer).request(1);
     return fresh;
   }
 
@@ -127,19 +160,23 @@ final class Node {
   KeldaException fellSilent() {
     shun();
     connection.channel().enterIdle();
+    bypass.channel().enterIdle();
     return KeldaException.timeout(address + " did not answer in time");
   }
 
   void close() {
     connection.close();
+    bypass.close();
   }
 
   private final class Answer extends ClientCall.Listener<GetStatusResponse> {
+    private final AtomicReference<CompletableFuture<Health>> slot;
     private final CompletableFuture<Health> result;
     private final long askedAt = Clock.now();
     private boolean isReady;
 
-    Answer(CompletableFuture<Health> result) {
+    Answer(AtomicReference<CompletableFuture<Health>> slot, CompletableFuture<Health> result) {
+      this.slot = slot;
       this.result = result;
     }
 
@@ -155,7 +192,8 @@ final class Node {
       if (health.state() != State.SERVING) {
         shun();
       }
-      probe.set(null);
+      lastProbeTook = Clock.now() - askedAt;
+      slot.set(null);
       result.complete(health);
     }
 
@@ -168,7 +206,9 @@ final class Node {
 
     private Health failed(KeldaException error) {
       if (error.code() == Status.Code.DEADLINE_EXCEEDED) {
-        return new Health(Node.this, State.SILENT, fellSilent());
+        // While a transfer goes on, the answer waits behind it.
+        boolean isBusy = traffic.movedAt() > askedAt;
+        return isBusy ? answered(true) : new Health(Node.this, State.SILENT, fellSilent());
       }
       boolean isUnavailable = error.code() == Status.Code.UNAVAILABLE;
       if (!isUnavailable || error.reasonText().isPresent()) {

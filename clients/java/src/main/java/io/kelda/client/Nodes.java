@@ -57,7 +57,17 @@ final class Nodes {
 
   /** For a call or a stream that begins now. */
   Patience patience(boolean follows) {
-    return new Patience(timeout, follows ? followTimeout : timeout, Clock.now());
+    return new Patience(timeout, follows ? followTimeout : timeout, Clock.now(), !hasOwnTimeout());
+  }
+
+  /** Whether the program has chosen the timeout. */
+  boolean hasOwnTimeout() {
+    return followTimeout != Clock.NEVER;
+  }
+
+  /** The last time that a part of a slow message has arrived from any node. */
+  long movedAt() {
+    return nodes.stream().mapToLong(it -> it.traffic().movedAt()).max().orElseThrow();
   }
 
   /**
@@ -68,7 +78,7 @@ final class Nodes {
     boolean isMendable =
         error.code() == Status.Code.PERMISSION_DENIED
             || (error.code() == Status.Code.UNAUTHENTICATED && isRenewable);
-    return isMendable && followTimeout == Clock.NEVER;
+    return isMendable && !hasOwnTimeout();
   }
 
   /** For a call, or the first stream of a producer. */
@@ -106,9 +116,9 @@ final class Nodes {
   }
 
   /** Whether a node that owes an answer is silent, or cannot serve while another one can. */
-  CompletableFuture<Boolean> isLost(Node node) {
+  CompletableFuture<Boolean> isLost(Node node, boolean isUploading) {
     List<Node> others = nodes.stream().filter(other -> other != node).toList();
-    return node.probe()
+    return (isUploading ? node.probeBesideUpload() : node.probe())
         .thenCompose(health -> {
           boolean isSilent = health.state() == State.SILENT;
           if (health.state() != State.NOT_READY || others.isEmpty()) {

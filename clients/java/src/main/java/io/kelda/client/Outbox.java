@@ -26,8 +26,8 @@ final class Outbox {
   /** The broker recognises the repeats of so many appends to a partition. */
   private static final int BATCHES_MAX = 32;
 
-  /** Half of what may wait for a quota without holding up the connection. */
-  private static final int BYTES_MAX = 8 << 20;
+  /** If a proxy cuts so many streams at the same batch, that is too large for it. */
+  private static final int RESETS_MAX = 3;
 
   /** A batch that was refused so many times is not late for a quota. */
   private static final int REFUSALS_MAX = 3;
@@ -51,12 +51,24 @@ final class Outbox {
     private long correlationId = UNSENT;
     private int refusals;
 
+    /** The streams that were cut while they carried only this batch. */
+    private int resets;
+
+    /** The time of its last copy, and all that was in flight with it. */
+    long sentAt;
+
+    long flyingBytes;
+
     /** It is certainly not written, and waits for a new sequence. */
     private boolean isParked;
 
     private Entry(Batch batch, RecordBatch packed) {
       this.batch = batch;
       this.packed = packed;
+    }
+
+    int size() {
+      return packed.getRecords().size();
     }
   }
 
@@ -72,6 +84,7 @@ final class Outbox {
 
   private final List<Entry> entries = new ArrayList<>();
   private final Map<Integer, Long> sequences = new HashMap<>();
+  private final Window link = new Window();
   private long nextCorrelationId;
   private int epoch;
   private boolean hasHole;
@@ -99,11 +112,11 @@ final class Outbox {
   }
 
   boolean hasRoom(int window) {
-    long bytes = entries.stream().mapToLong(entry -> entry.packed.getRecords().size()).sum();
+    long bytes = entries.stream().mapToLong(Entry::size).sum();
     return !hasHole
         && rewound.isEmpty()
         && entries.size() < Math.min(window, BATCHES_MAX)
-        && bytes < BYTES_MAX
+        && bytes < link.limit()
         && entries.stream().allMatch(this::staysRecent);
   }
 
@@ -119,7 +132,7 @@ final class Outbox {
   }
 
   /** The next append for the stream; null if there is none, or the window is full. */
-  ProduceAppend next(int window) {
+  ProduceAppend next(int window, long now) {
     Entry entry =
         entries.stream()
             .filter(it -> it.correlationId == UNSENT && !it.isParked)
@@ -129,6 +142,12 @@ final class Outbox {
     if (entry == null || sentCount() >= window) {
       return null;
     }
+    long ahead = sentBytes();
+    if (ahead >= link.limit()) {
+      return null;
+    }
+    entry.sentAt = now;
+    entry.flyingBytes = ahead + entry.size();
     entry.correlationId = nextCorrelationId++;
     return ProduceAppend.newBuilder()
         .setCorrelationId(entry.correlationId)
@@ -141,6 +160,42 @@ final class Outbox {
   /** Appends on the present stream without an ack. */
   long sentCount() {
     return entries.stream().filter(entry -> entry.correlationId != UNSENT).count();
+  }
+
+  /** The bytes that may hold the next ack up: the oldest batch, or a large amount of small ones. */
+  long uploadBytes() {
+    long first = entries.isEmpty() ? 0 : entries.getFirst().size();
+    return Math.min(sentBytes(), Math.max(first, Traffic.LARGE_BYTES));
+  }
+
+  /** The size that further batches should keep. */
+  int batchBytes() {
+    return link.batchBytes();
+  }
+
+  /** Learns about the link from the time that a batch has taken. */
+  void measure(Entry entry, long took) {
+    link.acknowledge(entry.size(), entry.flyingBytes, took);
+  }
+
+  /**
+   * Takes the failure of a stream for which the broker gave no reason, and sends less on the next.
+   * Returns a batch that no stream can carry, which is out of the outbox then; otherwise null.
+   */
+  Entry cut(boolean isReset) {
+    List<Entry> sent = entries.stream().filter(it -> it.correlationId != UNSENT).toList();
+    if (sent.isEmpty()) {
+      return null;
+    }
+    link.cut();
+    Entry first = sent.getFirst();
+    boolean isSuspect = sent.size() == 1 && !link.hasAcks() && first.size() >= Window.BYTES_MIN;
+    if (!isReset || !isSuspect || ++first.resets < RESETS_MAX) {
+      return null;
+    }
+    first.batch.isInDoubt = true;
+    hasHole = entries.remove(first);
+    return first;
   }
 
   Entry find(long correlationId) {
@@ -215,6 +270,7 @@ final class Outbox {
 
   /** The stream is gone. The next one gets the same batches, in order, with the same sequences. */
   void restart() {
+    link.restart();
     for (Entry entry : entries) {
       entry.batch.isInDoubt |= entry.correlationId != UNSENT;
       entry.correlationId = UNSENT;
@@ -251,13 +307,23 @@ final class Outbox {
     return entries.stream().mapToLong(entry -> entry.batch.waitsSince).min().orElse(Clock.NEVER);
   }
 
-  /** Lets the delivery timeouts begin anew. */
-  void renew(long now) {
+  /** Lets the delivery timeouts begin anew, from a batch on. */
+  void renew(long firstId, long now) {
     for (Entry entry : entries) {
-      if (entry.refusals < REFUSALS_MAX && now < entry.batch.bornAt + RENEWAL_MS_MAX) {
+      if (entry.batch.id >= firstId
+          && entry.refusals < REFUSALS_MAX
+          && now < entry.batch.bornAt + RENEWAL_MS_MAX) {
         entry.batch.waitsSince = now;
       }
     }
+  }
+
+  private long sentBytes() {
+    long bytes = 0;
+    for (Entry entry : entries) {
+      bytes += entry.correlationId == UNSENT ? 0 : entry.size();
+    }
+    return bytes;
   }
 
   /** Whether an earlier batch of its partition has no answer, and so may be the missing one. */

@@ -10,6 +10,9 @@ final class Patience {
   /** For the attempts after a stream has opened; may be NEVER. */
   private final long resumeTimeout;
 
+  /** A default timeout spares an attempt whose request or response is still on the way. */
+  private final boolean isElastic;
+
   private long timeout;
   private long deadline;
 
@@ -26,6 +29,11 @@ final class Patience {
   }
 
   Patience(long timeout, long resumeTimeout, long now) {
+    this(timeout, resumeTimeout, now, false);
+  }
+
+  Patience(long timeout, long resumeTimeout, long now, boolean isElastic) {
+    this.isElastic = isElastic;
     this.resumeTimeout = resumeTimeout;
     this.timeout = timeout;
     this.deadline = now + timeout;
@@ -33,6 +41,10 @@ final class Patience {
 
   long deadline() {
     return deadline;
+  }
+
+  boolean isElastic() {
+    return isElastic;
   }
 
   /** Whether a stream has opened, and the attempts after it have no limit. */

@@ -21,6 +21,9 @@ final class Prefetch {
   /** Ten times the work that is fetched ahead, so that a short pause releases nothing. */
   private static final long WAIT_MS_MAX = 1_000;
 
+  /** A later confirm has waited behind records on a slow link. */
+  private static final long LATE_CONFIRM_MS = 2_000;
+
   private final Capacity capacity;
   private final Backlog backlog;
 
@@ -53,6 +56,13 @@ final class Prefetch {
     double each = (double) run.nanos / run.jobs.size();
     nanos = ceiling == 0 ? each : nanos + NEWEST_WEIGHT * (each - nanos);
     ceiling = isDone ? Math.min(QUEUE_RECORDS_MAX, ceiling + run.jobs.size()) : ceiling / 2;
+  }
+
+  /** The leases of records run while they are on the link, where nobody can extend them. */
+  void confirm(long waited) {
+    if (waited > LATE_CONFIRM_MS) {
+      ceiling /= 2;
+    }
   }
 
   /** Queues: takes the records out of the backlog that another member should get. */

@@ -7,6 +7,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
+import java.util.function.LongSupplier;
 
 /**
  * Writes to one topic. Threads may share a producer.
@@ -56,7 +57,8 @@ public final class Producer implements AutoCloseable {
             accumulator,
             horizon,
             settings.compression,
-            settings.deliveryTimeout);
+            settings.deliveryTimeout,
+            !settings.hasOwnTimeout);
     thread = new Worker(settings.nodes, "producer-" + topic, true, sender);
   }
 
@@ -107,7 +109,7 @@ public final class Producer implements AutoCloseable {
    * @throws IllegalStateException in a callback of one of its futures
    */
   public void flush() {
-    if (!thread.awaitSafely(() -> flush(Clock.NEVER))) {
+    if (!thread.awaitSafely(() -> flush(() -> Clock.NEVER))) {
       throw new IllegalStateException("a callback must not wait for its own producer");
     }
   }
@@ -119,7 +121,7 @@ public final class Producer implements AutoCloseable {
    */
   @Override
   public void close() {
-    close(Duration.ofMillis(closeTimeout));
+    close(closeDeadline(Clock.now()));
   }
 
   /**
@@ -132,8 +134,13 @@ public final class Producer implements AutoCloseable {
    *     callback that takes errors
    */
   public void close(Duration timeout) {
+    long deadline = Clock.now() + Clock.millis(timeout);
+    close(() -> deadline);
+  }
+
+  private void close(LongSupplier deadline) {
     var errors = new ArrayList<KeldaException>();
-    if (closeBy(Clock.now() + Clock.millis(timeout), errors)) {
+    if (closeBy(deadline, errors)) {
       errors.addAll(unseen.take());
     }
     Unseen.raise(errors);
@@ -143,12 +150,13 @@ public final class Producer implements AutoCloseable {
     return topic;
   }
 
-  long closeTimeout() {
-    return closeTimeout;
+  /** The end of a close without a timeout of its own. It moves with the delivery timeouts. */
+  LongSupplier closeDeadline(long start) {
+    return () -> Math.max(start, sender.advancedAt()) + closeTimeout;
   }
 
   /** Adds the error of the close itself. Returns false if the close goes on in the background. */
-  boolean closeBy(long deadline, List<KeldaException> errors) {
+  boolean closeBy(LongSupplier deadline, List<KeldaException> errors) {
     boolean isFirst;
     synchronized (accumulator) {
       isFirst = !isClosing;
@@ -175,12 +183,14 @@ public final class Producer implements AutoCloseable {
   }
 
   /** Flushes unless its own thread has begun the exit. Returns how many records have no result. */
-  long flushAtExit(long deadline) {
+  long flushAtExit(LongSupplier deadline) {
     synchronized (accumulator) {
       long mark = accumulator.mark();
       hurry();
-      while (!accumulator.isResolved(mark) && Clock.now() < deadline && !thread.isExiting()) {
-        await(Math.min(deadline, Clock.now() + EXIT_POLL_MS));
+      while (!accumulator.isResolved(mark)
+          && Clock.now() < deadline.getAsLong()
+          && !thread.isExiting()) {
+        await(Math.min(deadline.getAsLong(), Clock.now() + EXIT_POLL_MS));
       }
       return accumulator.pendingCount(mark);
     }
@@ -195,7 +205,7 @@ public final class Producer implements AutoCloseable {
   }
 
   /** Ends the sender, and returns whether all records had their results by the deadline. */
-  private boolean drain(long deadline) {
+  private boolean drain(LongSupplier deadline) {
     boolean isComplete;
     try {
       isComplete = flush(deadline);
@@ -212,12 +222,12 @@ public final class Producer implements AutoCloseable {
     return isComplete;
   }
 
-  private boolean flush(long deadline) {
+  private boolean flush(LongSupplier deadline) {
     synchronized (accumulator) {
       long mark = accumulator.mark();
       hurry();
-      while (!accumulator.isResolved(mark) && Clock.now() < deadline) {
-        await(deadline);
+      while (!accumulator.isResolved(mark) && Clock.now() < deadline.getAsLong()) {
+        await(deadline.getAsLong());
       }
       return accumulator.isResolved(mark);
     }
@@ -284,6 +294,7 @@ public final class Producer implements AutoCloseable {
     private int batchBytes = 256 << 10;
     private long bufferBytes = 16 << 20;
     private long deliveryTimeout = 120_000;
+    private boolean hasOwnTimeout;
 
     Builder(Nodes nodes, Producers siblings, Unseen unseen, String topic) {
       this.nodes = nodes;
@@ -342,7 +353,8 @@ public final class Producer implements AutoCloseable {
     /**
      * Sets how long a batch may be without an ack, linger and repeats included, before it fails.
      * The time begins anew when the broker says that a quota slows the producer. If the broker asks
-     * for a pause that ends too late, the batch fails at once with that error.
+     * for a pause that ends too late, the batch fails at once with that error. The default also
+     * begins anew with the ack of an older batch, so a backlog outlasts a slow link.
      *
      * @param timeout 1 ms to 12 hours; by default 2 minutes
      * @return this builder
@@ -352,6 +364,7 @@ public final class Producer implements AutoCloseable {
         throw new IllegalArgumentException("a delivery timeout may be 12 hours at most");
       }
       deliveryTimeout = Clock.timeout(timeout);
+      hasOwnTimeout = true;
       return this;
     }
 

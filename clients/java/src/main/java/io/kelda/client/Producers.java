@@ -35,7 +35,7 @@ final class Producers {
     var errors = new ArrayList<KeldaException>();
     long start = Clock.now();
     open.forEach(Producer::hurry);
-    open.forEach(it -> it.closeBy(start + it.closeTimeout(), errors));
+    open.forEach(it -> it.closeBy(it.closeDeadline(start), errors));
     synchronized (this) {
       if (hook != null) {
         Hooks.remove(hook);
@@ -52,13 +52,13 @@ final class Producers {
     long start = Clock.now();
     open.forEach(Producer::hurry);
     for (Producer it : open) {
-      long left = it.flushAtExit(start + QUIET_MS);
+      long left = it.flushAtExit(() -> start + QUIET_MS);
       if (left > 0) {
         print("the exit waits for " + left + " records for " + it.topic());
       }
     }
     for (Producer it : open) {
-      long left = it.flushAtExit(start + it.closeTimeout());
+      long left = it.flushAtExit(it.closeDeadline(start));
       if (left > 0) {
         print(left + " records for " + it.topic() + " have no ack at the exit, and may be lost");
       }

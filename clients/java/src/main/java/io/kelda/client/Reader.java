@@ -28,6 +28,7 @@ import java.util.function.Consumer;
  */
 public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
   private static final int HEARTBEAT_MS = 2_000;
+  private static final int SMALL_MESSAGE_BYTES = 64 << 10;
   private static final int SILENT_HEARTBEATS_MAX = 3;
 
   private final Log log = new Log(Reader.class);
@@ -43,6 +44,9 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
   private BiConsumer<Progress, Boolean> observer = (it, isConnected) -> {};
   private KeldaException failure;
   private boolean isClosed;
+
+  /** Whether the present stream has sent nothing but its start. */
+  private boolean isFresh;
 
   /** When it last had no record to return. */
   private long leftAt;
@@ -217,6 +221,10 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
       response = link.poll();
     } catch (KeldaException error) {
       ConsumeRequest rest = progress.resume();
+      if (rest != null && wasOpen && isFresh && link.call().isInTransfer()) {
+        // The link may never last for a whole message.
+        rest = rest.toBuilder().setMessageBytesMax(SMALL_MESSAGE_BYTES).build();
+      }
       if (rest == null) {
         link.close();
       } else if (!link.outlast(rest, error, refusal)) {
@@ -225,6 +233,7 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
       return true;
     }
     if (response != null && wasOpen) {
+      isFresh = false;
       refusal.end();
       throttling.add(
           response.getRecords().getThrottledMs() + response.getHeartbeat().getThrottledMs());
@@ -240,6 +249,7 @@ public final class Reader implements Iterable<StoredRecord>, AutoCloseable {
     if (interval < 1) {
       throw KeldaException.protocol("a consume stream did not begin with its start");
     }
+    isFresh = true;
     link.call().expectHeartbeats(SILENT_HEARTBEATS_MAX * interval);
     progress.take(response);
   }

@@ -28,6 +28,10 @@ final class Sender implements Runnable {
   private final Signal signal;
   private final Compression compression;
   private final long deliveryTimeout;
+
+  /** The default delivery timeout of a batch begins anew with the ack of an older one. */
+  private final boolean isPatient;
+
   private final ProduceHello.Builder hello;
   private final Outbox outbox = new Outbox();
   private final Backoff backoff = new Backoff();
@@ -50,6 +54,10 @@ final class Sender implements Runnable {
   private long attemptsMade;
 
   private long retryAt;
+  private long welcomedAt;
+
+  /** When an ack has last renewed the delivery timeouts. */
+  private volatile long advancedAt;
 
   /** The end of the pause that the broker has asked for. */
   private long askedUntil;
@@ -66,7 +74,9 @@ final class Sender implements Runnable {
       Accumulator accumulator,
       Horizon horizon,
       Compression compression,
-      long deliveryTimeout) {
+      long deliveryTimeout,
+      boolean isPatient) {
+    this.isPatient = isPatient;
     this.nodes = nodes;
     this.accumulator = accumulator;
     this.horizon = horizon;
@@ -100,6 +110,10 @@ final class Sender implements Runnable {
   /** Why it takes no records until an attempt gets through; null while it does. */
   KeldaException refusal() {
     return refusal;
+  }
+
+  long advancedAt() {
+    return advancedAt;
   }
 
   /** Returns the number of the attempt to wait for. The caller has the lock. */
@@ -152,6 +166,7 @@ final class Sender implements Runnable {
       } catch (KeldaException error) {
         nodes.requireOpen();
         if (call.mayRepeat(error)) {
+          noteBreak(error);
           pause(error);
           endAttempt(null);
         } else {
@@ -202,10 +217,7 @@ final class Sender implements Runnable {
     if (answer.hasThrottled() || answer.getAck().getThrottledMs() > 0) {
       // The message tells no time, and comes about once a second.
       throttling.add(answer.hasThrottled() ? 1_000 : answer.getAck().getThrottledMs());
-      outbox.renew(Clock.now());
-      synchronized (accumulator) {
-        accumulator.renew(Clock.now());
-      }
+      renew(0);
     }
     if (answer.hasAck()) {
       ProduceAck ack = answer.getAck();
@@ -213,7 +225,7 @@ final class Sender implements Runnable {
       if (ack.hasError()) {
         refused(entry, KeldaException.of(ack.getError()), ack.getInvalidRecordsList());
       } else {
-        acknowledged(entry, ack.getOk());
+        acknowledged(entry, ack.getOk(), ack.getThrottledMs());
       }
     }
   }
@@ -224,6 +236,7 @@ final class Sender implements Runnable {
       throw KeldaException.protocol("a produce stream did not begin with a welcome");
     }
     window = welcome.getWindow();
+    welcomedAt = Clock.now();
     synchronized (accumulator) {
       if (hello.getTopicId() != welcome.getTopicId()) {
         accumulator.forgetPartitions();
@@ -240,18 +253,49 @@ final class Sender implements Runnable {
     }
   }
 
-  private void acknowledged(Outbox.Entry entry, ProduceResponse response) {
+  private void acknowledged(Outbox.Entry entry, ProduceResponse response, long throttled) {
     if (response.getPartitionsCount() != 1
         || response.getPartitions(0).getPartition() != entry.batch.partition
         || response.getPartitions(0).getRecordCount() != entry.batch.count()) {
       throw KeldaException.protocol("an ack is not about the batch that was sent");
     }
+    long took = Clock.now() - entry.sentAt - throttled;
+    call.uploaded(entry.flyingBytes, took);
+    outbox.measure(entry, took);
     outbox.acknowledge(entry);
+    // Older batches get no more time, since their partition may be stuck.
+    if (isPatient && Clock.now() - entry.batch.bornAt > Window.ACK_TARGET_MS) {
+      advancedAt = Clock.now();
+      renew(entry.batch.id);
+    }
     backoff.reset();
     outage.end();
     failure = null;
     entry.batch.succeed(response.getPartitions(0).getBaseOffset());
     resolve(entry.batch);
+  }
+
+  private void renew(long firstId) {
+    outbox.renew(firstId, Clock.now());
+    synchronized (accumulator) {
+      accumulator.renew(firstId, Clock.now());
+    }
+  }
+
+  /** Learns from a stream that something else than the broker has ended. */
+  private void noteBreak(KeldaException error) {
+    if (window == 0 || error.reasonText().isPresent()) {
+      return;
+    }
+    if (!hasRecords() && Clock.now() - welcomedAt > Window.ACK_TARGET_MS) {
+      // It had no acks to prove itself by. A proxy that cuts idle streams is no outage.
+      backoff.reset();
+    }
+    Outbox.Entry refused = outbox.cut(Proxies.isReset(error));
+    if (refused != null) {
+      String fact = "a proxy cuts each stream at a batch of " + refused.size() + " bytes";
+      fail(refused.batch, Proxies.tooLarge(fact));
+    }
   }
 
   private void refused(Outbox.Entry entry, KeldaException error, List<RecordViolation> violations) {
@@ -284,12 +328,16 @@ final class Sender implements Runnable {
   /** Sends what the window allows. Batches go on filling while they wait for it. */
   private void feed() {
     while (true) {
-      for (var append = outbox.next(window); append != null; append = outbox.next(window)) {
+      long now = Clock.now();
+      for (var append = outbox.next(window, now);
+          append != null;
+          append = outbox.next(window, now)) {
         call.send(ProduceStreamRequest.newBuilder().setAppend(append).build());
       }
-      call.expectAnswer(outbox.sentCount() > 0);
+      call.expectAnswer(outbox.sentCount() > 0, outbox.uploadBytes());
       Batch batch;
       synchronized (accumulator) {
+        accumulator.fit(outbox.batchBytes());
         batch = outbox.hasRoom(window) ? accumulator.due(Clock.now()) : null;
         if (batch == null) {
           return;

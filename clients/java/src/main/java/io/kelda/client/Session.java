@@ -54,6 +54,9 @@ final class Session {
   /** Commits and settles, oldest first. The first {@code sentCount} are on this stream. */
   private final List<SubscribeRequest> unconfirmed = new ArrayList<>();
 
+  /** Queues: since when it waits for the next confirm. */
+  private long confirmOwedAt;
+
   private final Backoff backoff = new Backoff();
 
   /** When the commits that the broker could not check are sent again. */
@@ -124,6 +127,9 @@ final class Session {
     List<Run> overdue = leases.watch(now);
     leases.release(isStopping, now);
     leases.release(prefetch.shed(now));
+    if (unconfirmed.isEmpty()) {
+      confirmOwedAt = now;
+    }
     leases.extend(leaseLength, now);
     return overdue;
   }
@@ -396,6 +402,8 @@ final class Session {
       throw KeldaException.protocol("a confirm is out of order");
     }
     SubscribeRequest message = unconfirmed.remove(0);
+    prefetch.confirm(now - confirmOwedAt);
+    confirmOwedAt = now;
     sentCount--;
     GroupOutcome outcome = confirm.getOutcome();
     Set<Integer> refused = new HashSet<>(outcome.getRefusedIndexesList());

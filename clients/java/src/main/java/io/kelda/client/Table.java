@@ -14,6 +14,7 @@ import java.util.Iterator;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.function.LongSupplier;
 
 /**
  * The newest record of each key of a topic, in memory. The offset of a record is its revision. A
@@ -93,9 +94,12 @@ public final class Table implements Iterable<StoredRecord>, AutoCloseable {
     return Collections.unmodifiableCollection(records().values()).iterator();
   }
 
-  /** As {@link #sync(Duration)} with the client's timeout. */
+  /**
+   * As {@link #sync(Duration)} with the client's timeout. Unless the program has set that, it waits
+   * up to 15 minutes longer while records arrive over a slow link.
+   */
   public void sync() {
-    sync(Duration.ofMillis(nodes.timeout()));
+    sync(Clock.now() + nodes.timeout(), !nodes.hasOwnTimeout());
   }
 
   /**
@@ -105,15 +109,24 @@ public final class Table implements Iterable<StoredRecord>, AutoCloseable {
    * @throws KeldaException a retryable error after the timeout, or the one that has ended the table
    */
   public void sync(Duration timeout) {
-    long deadline = Clock.now() + Clock.timeout(timeout);
+    sync(Clock.now() + Clock.timeout(timeout), false);
+  }
+
+  private void sync(long deadline, boolean isElastic) {
+    LongSupplier giveUpAt =
+        () ->
+            isElastic
+                ? Math.clamp(
+                    nodes.movedAt() + Call.ANSWER_MS, deadline, deadline + Traffic.TRANSFER_MS_MAX)
+                : deadline;
     Rows asked;
     ListOffsetsResponse ends;
     // After a rebuild, the ends may be those of an earlier topic.
     do {
       requireOpen();
       asked = rows;
-      ends = ends(deadline);
-      reach(asked, ends, deadline);
+      ends = ends(giveUpAt.getAsLong(), isElastic);
+      reach(asked, ends, giveUpAt);
     } while (asked != rows);
     for (var end : ends.getOffsetsList()) {
       asked.trim(end.getPartition(), end.getLogStartOffset());
@@ -168,11 +181,12 @@ public final class Table implements Iterable<StoredRecord>, AutoCloseable {
     }
   }
 
-  private ListOffsetsResponse ends(long deadline) {
+  private ListOffsetsResponse ends(long deadline, boolean isElastic) {
     var request = ListOffsetsRequest.newBuilder().setTopic(topic);
     request.getPositionBuilder().setBoundary(Boundary.BOUNDARY_LATEST);
     var method = TopicServiceGrpc.getListOffsetsMethod();
-    var patience = new Patience(deadline - Clock.now(), Clock.now());
+    long timeout = deadline - Clock.now();
+    var patience = new Patience(timeout, timeout, Clock.now(), isElastic);
     Outage outage = nodes.outageOf(method);
     try (var link = new Link<>(nodes, method, request.build(), new Signal(), patience, outage)) {
       return link.await(request.build());
@@ -180,7 +194,7 @@ public final class Table implements Iterable<StoredRecord>, AutoCloseable {
   }
 
   /** Waits until the table has reached these ends, or has begun a rebuild. */
-  private void reach(Rows asked, ListOffsetsResponse ends, long deadline) {
+  private void reach(Rows asked, ListOffsetsResponse ends, LongSupplier deadline) {
     synchronized (changed) {
       awaited.add(ends);
     }
@@ -188,7 +202,7 @@ public final class Table implements Iterable<StoredRecord>, AutoCloseable {
     synchronized (changed) {
       try {
         while (asked == rows && awaited.contains(ends)) {
-          await(deadline);
+          await(deadline.getAsLong());
         }
       } finally {
         awaited.remove(ends);

@@ -83,7 +83,7 @@ class OutboxTest {
   @Test
   void aQuotaRenewsTheTimeouts() {
     admit(0);
-    outbox.renew(500);
+    outbox.renew(0, 500);
     assertEquals(List.of(), outbox.expire(499));
     assertEquals(500, outbox.waitsSince());
   }
@@ -98,7 +98,7 @@ class OutboxTest {
     assertEquals(List.of("0:0"), send(9));
     outbox.removeInvalid(entry, Map.of(0, INVALID, 2, INVALID), Compression.GZIP);
     var rest = List.of(Fixtures.record("k", "b"), Fixtures.record("k", "e"));
-    assertEquals(rest, Batches.unpack(outbox.next(9).getBatch()));
+    assertEquals(rest, Batches.unpack(outbox.next(9, 0).getBatch()));
     entry.batch.succeed(7);
     var offsets =
         results.stream().map(it -> it.isCompletedExceptionally() ? -1 : it.getNow(null).offset());
@@ -157,7 +157,7 @@ class OutboxTest {
 
   private List<String> send(int window) {
     var sent = new ArrayList<String>();
-    for (var append = outbox.next(window); append != null; append = outbox.next(window)) {
+    for (var append = outbox.next(window, 0); append != null; append = outbox.next(window, 0)) {
       sent.add(append.getPartition() + ":" + append.getSequence());
     }
     return sent;
