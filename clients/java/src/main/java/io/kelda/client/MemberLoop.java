@@ -38,6 +38,7 @@ final class MemberLoop {
   private final Link<SubscribeRequest, SubscribeResponse> link;
   private final Outage refusal;
   private final Overrides overrides;
+  private final Thread topicCheck;
 
   private volatile boolean isStopping;
   private SubscribeWelcome welcome;
@@ -70,6 +71,7 @@ final class MemberLoop {
     this.callbacks =
         new Callbacks(nodes, code, session, signal, () -> isStopping, this::prepareStart);
     this.committer = new Committer(nodes, session, signal, reconnectTimeout == Clock.NEVER);
+    this.topicCheck = new Worker(nodes, "topics-" + group, true, new MissingTopics(nodes, hello));
     this.link = subscribe(new Patience(nodes.timeout(), reconnectTimeout, Clock.now()));
   }
 
@@ -104,6 +106,7 @@ final class MemberLoop {
       }
     } finally {
       link.close();
+      topicCheck.interrupt();
     }
     committer.close();
     callbacks.close();
@@ -231,6 +234,9 @@ final class MemberLoop {
       boolean needsFilter = welcome == null && !session.hello().getHello().getFilter().isEmpty();
       if (needsFilter && !knowsFilters(event.getWelcome())) {
         throw KeldaException.ignored("filter");
+      }
+      if (welcome == null) {
+        topicCheck.start();
       }
       welcome = event.getWelcome();
       if (welcome.getHeartbeatIntervalMs() < 1 || welcome.getSilenceMsMax() < 1) {
