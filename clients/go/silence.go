@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"google.golang.org/grpc/codes"
 )
 
 const (
@@ -103,7 +105,8 @@ func (r *route) blameLink(failure *Error) {
 	n := r.conn.node
 	// A node that has frozen has not moved bytes during the timeout.
 	isBusy := r.uploadBytes.Load() >= largeUploadBytes || time.Since(n.movedAt.get()) < heartbeatInterval
-	if isBusy && failure.Reason == "" && (failure.cause == errSilence || transportTimeout.MatchString(failure.Message)) {
+	isBroken := failure.Reason == "" && failure.Code == codes.Unavailable
+	if isBusy && (failure.cause == errSilence || isBroken && transportTimeout.MatchString(failure.Message)) {
 		n.slowUntil.set(time.Now().Add(slowPeriod))
 	}
 }

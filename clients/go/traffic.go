@@ -24,14 +24,17 @@ const (
 	flagAck           = 1
 )
 
-// instant is a time that goroutines share. Its zero value is long ago.
-type instant struct{ at atomic.Pointer[time.Time] }
+// origin gives instants the monotonic clock.
+var origin = time.Now()
 
-func (i *instant) set(at time.Time) { i.at.Store(&at) }
+// instant is a time that goroutines share. Its zero value is long ago.
+type instant struct{ sinceOrigin atomic.Int64 }
+
+func (i *instant) set(at time.Time) { i.sinceOrigin.Store(int64(at.Sub(origin))) }
 
 func (i *instant) get() time.Time {
-	if at := i.at.Load(); at != nil {
-		return *at
+	if since := i.sinceOrigin.Load(); since != 0 {
+		return origin.Add(time.Duration(since))
 	}
 	return time.Time{}
 }

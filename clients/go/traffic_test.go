@@ -63,6 +63,7 @@ func TestATimeoutDuringALargeUploadGivesTheNextMoreTime(t *testing.T) {
 	r.blameLink(silenceError(answerTimeout))
 	equal(t, r.conn.node.isSlow(), false)
 	r.uploadBytes.Store(1 << 20)
+	r.blameLink(timeoutError())
 	equal(t, r.aliveAt(r.beginWait(t0)), t0)
 	r.blameLink(silenceError(answerTimeout))
 	equal(t, r.aliveAt(r.beginWait(t0)), t0.Add(128*time.Second))
