@@ -21,6 +21,7 @@ use tonic::Status;
 use super::{
     pool::{Full, Kind},
     shed::overloaded,
+    slow_link::SlowLink,
 };
 
 /// Turns that a connection has at a time, and an address.
@@ -63,6 +64,7 @@ pub(super) struct Connection {
     /// Told when its unread bytes find no room, in a pool of `unread_limit`.
     crowded: Notify,
     unread_limit: AtomicUsize,
+    link: SlowLink,
 }
 
 /// Whose requests they are. Whoever serves a connection puts it among the extensions of each of them, and authentication replaces it
@@ -155,6 +157,11 @@ impl Client {
     /// Whether it connects from a loopback address.
     pub fn is_loopback(&self) -> bool {
         self.ip.is_some_and(|ip| ip.to_canonical().is_loopback())
+    }
+
+    /// The progress of its connection, if that is slow.
+    pub fn link(&self) -> &SlowLink {
+        &self.connection.link
     }
 
     /// Whether it is from the address that holds this.

@@ -23,6 +23,7 @@ mod quota;
 mod receive;
 pub mod reply;
 mod shed;
+mod slow_link;
 pub mod stacks;
 
 pub use answer::{Answer, Room, is_unread};
@@ -40,3 +41,4 @@ pub use pool::{Full, Kind, Pool, Taken};
 pub use quota::{Exceeded, FromRoute, Limiter, Usage};
 pub use receive::{PUBLIC_BYTES_MAX, ReceiveBody, Received};
 pub use shed::ShedConfig;
+pub use slow_link::SlowLink;

@@ -59,6 +59,11 @@ impl Corkable {
         work(Pin::new(&mut self.0.locked().stream))
     }
 
+    /// Makes writes wait while the kernel has so many bytes that it has not sent. Only Linux does.
+    pub(super) fn limit_unsent(&self, bytes: u32) {
+        set_unsent_max(&self.0.locked().stream, bytes);
+    }
+
     /// Announces a write of so many bytes.
     pub(super) fn will_write(&self, bytes: usize) {
         if !CORKED_BYTES.contains(&bytes) {
@@ -77,6 +82,14 @@ fn set_cork(stream: &TcpStream, is_set: bool) {
     // A broken connection shows in its next read or write.
     let _ = socket2::SockRef::from(stream).set_tcp_cork(is_set);
 }
+
+#[cfg(target_os = "linux")]
+fn set_unsent_max(stream: &TcpStream, bytes: u32) {
+    let _ = socket2::SockRef::from(stream).set_tcp_notsent_lowat(bytes);
+}
+
+#[cfg(not(target_os = "linux"))]
+fn set_unsent_max(_stream: &TcpStream, _bytes: u32) {}
 
 #[cfg(not(target_os = "linux"))]
 fn set_cork(_stream: &TcpStream, _is_set: bool) {}

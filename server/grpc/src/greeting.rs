@@ -17,7 +17,9 @@ use tokio::{
 
 use super::{socket::timed_out, tls::Stream};
 
-/// Bytes by which a client has shown that it speaks HTTP: the preface of HTTP/2.
+/// The first bytes of HTTP/2.
+pub(super) const PREFACE: &[u8; GREETING_BYTES] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+/// Bytes by which a client has shown that it speaks HTTP.
 const GREETING_BYTES: usize = 24;
 /// How long it may take to send them. The timeouts of HTTP begin only behind them.
 const GREETING_WAIT: Duration = Duration::from_secs(10);
@@ -28,6 +30,8 @@ const WARNING_PAUSE: Duration = Duration::from_secs(60);
 pub(super) struct Greeting {
     stream: Box<dyn Stream>,
     bytes_read: usize,
+    /// Whether they are those of [`PREFACE`].
+    is_preface: bool,
     from: Option<IpAddr>,
     /// Until the client has greeted.
     patience: Option<Pin<Box<Sleep>>>,
@@ -39,9 +43,15 @@ impl Greeting {
         Self {
             stream,
             bytes_read: 0,
+            is_preface: true,
             from,
             patience: Some(Box::pin(sleep(GREETING_WAIT))),
         }
+    }
+
+    /// Whether the client has greeted, and in HTTP/2.
+    pub(super) fn is_http2(&self) -> bool {
+        self.is_preface && self.patience.is_none()
     }
 }
 
@@ -68,13 +78,14 @@ impl AsyncRead for Greeting {
         let filled = buffer.filled().len();
         let read = Pin::new(&mut this.stream).poll_read(cx, buffer);
         if let Some(patience) = &mut this.patience {
+            let came = &buffer.filled()[filled..];
             // A small size, and the key of Metadata, SaslHandshake or ApiVersions.
-            if this.bytes_read == 0
-                && matches!(buffer.filled()[filled..], [0, 0, _, _, 0, 3 | 17 | 18, ..])
-            {
+            if this.bytes_read == 0 && matches!(came, [0, 0, _, _, 0, 3 | 17 | 18, ..]) {
                 warn_of_kafka(this.from);
             }
-            this.bytes_read += buffer.filled().len() - filled;
+            let expected = &PREFACE[this.bytes_read..];
+            this.is_preface &= came.starts_with(expected) || expected.starts_with(came);
+            this.bytes_read += came.len();
             if this.bytes_read >= GREETING_BYTES {
                 this.patience = None;
             } else if read.is_pending() && patience.as_mut().poll(cx).is_ready() {

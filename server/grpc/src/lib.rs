@@ -26,6 +26,7 @@ mod health_list;
 mod hosted;
 mod http;
 mod jobs;
+mod keepalive;
 mod legacy;
 mod legacy_records;
 mod listener;

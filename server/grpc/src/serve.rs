@@ -29,6 +29,7 @@ use tower::Service;
 use super::{
     cork::Corkable,
     greeting::Greeting,
+    keepalive::Keepalive,
     listener::Accepted,
     relay::Relay,
     socket::Socket,
@@ -111,7 +112,8 @@ async fn serve_one<S>(
             return;
         }
     };
-    let socket = traffic.count(Socket::new(tcp.clone(), stopping.clone()));
+    let client = Arc::clone(&connection.client);
+    let socket = traffic.count(Socket::new(tcp.clone(), client, stopping.clone()));
     let opened = match tls {
         None => Some((Box::new(socket) as Box<dyn Stream>, Transport::Unmarked)),
         // No request has been read yet, so none is lost.
@@ -138,6 +140,7 @@ async fn serve_one<S>(
         service.clone().call(request)
     });
     let stream = Greeting::new(stream, connection.client.ip());
+    let stream = Keepalive::new(stream, Arc::clone(&connection.client));
     let stream = CountedStream::new(stream, connection.unread.clone());
     let mut serving = pin!(protocol.serve_connection(TokioIo::new(stream), answer));
     let mut revoked = pin!(transport.revoked(&connection));
@@ -190,15 +193,12 @@ fn protocol(streams_max: u32) -> auto::Builder<Answering> {
         .header_read_timeout(HEADERS_WAIT);
     protocol
         .http2()
-        .timer(TokioTimer::new())
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_frame_size(128 << 10)
         .max_concurrent_streams(streams_max)
         // Twice the largest JWT, so that a larger one still gets an error that says so.
-        .max_header_list_size(64 << 10)
-        .keep_alive_interval(Duration::from_secs(30))
-        .keep_alive_timeout(Duration::from_secs(10));
+        .max_header_list_size(64 << 10);
     protocol
 }
 

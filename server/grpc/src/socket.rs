@@ -1,44 +1,67 @@
-//! The socket of a connection, which is given up if its client stops to take bytes.
+//! The socket of a connection, which is given up if its client stops to take bytes. It tells the timeouts of the connection when
+//! bytes move slowly.
 
 use std::{
     future::poll_fn,
     io,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
 
+use kelda_admission::Client;
 use socket2::SockRef;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::{Sleep, sleep},
+    time::{Instant, Sleep, sleep},
 };
 use tokio_util::sync::CancellationToken;
 
 use super::cork::Corkable;
 
 /// How long a client may take no bytes that are there for it.
-const WRITE_WAIT: Duration = Duration::from_secs(60);
+pub(super) const WRITE_WAIT: Duration = Duration::from_secs(60);
 /// How long a node that stops waits for a client to close its side.
 const LINGER: Duration = Duration::from_secs(1);
+/// An upload is slow if it goes on for this long while the node sends nothing.
+const UPLOAD_TIME: Duration = Duration::from_millis(400);
+/// Fewer bytes are no upload, but heartbeats or the answers to pings.
+const UPLOAD_BYTES: usize = 2 << 10;
+/// The bytes that may wait in the kernel. Pings and small responses cannot overtake them, so the limit follows the link: it starts
+/// low, doubles after each write that has waited less than [`QUICK`], and starts again after one that has waited for [`SLOW`].
+const UNSENT_BYTES_MIN: u32 = 16 << 10;
+const UNSENT_BYTES_MAX: u32 = 16 << 20;
+const QUICK: Duration = Duration::from_millis(100);
+const SLOW: Duration = Duration::from_millis(500);
 
 /// See the module.
 pub(super) struct Socket {
     stream: Corkable,
+    client: Arc<Client>,
     stopping: CancellationToken,
     /// Set once this side is closed.
     lingering: Option<Pin<Box<Sleep>>>,
     /// How long the client may go on to take nothing, if it does not.
     writing: Option<Pin<Box<Sleep>>>,
+    unsent_bytes_max: u32,
+    /// Bytes that have come since the last write or the last look at the clock.
+    upload_bytes: usize,
+    upload_began: Option<Instant>,
 }
 
 impl Socket {
-    pub(super) fn new(stream: Corkable, stopping: CancellationToken) -> Self {
+    pub(super) fn new(stream: Corkable, client: Arc<Client>, stopping: CancellationToken) -> Self {
+        stream.limit_unsent(UNSENT_BYTES_MIN);
         Self {
             stream,
+            client,
             stopping,
             lingering: None,
             writing: None,
+            unsent_bytes_max: UNSENT_BYTES_MIN,
+            upload_bytes: 0,
+            upload_began: None,
         }
     }
 
@@ -73,6 +96,35 @@ impl Socket {
         Poll::Ready(())
     }
 
+    fn note_read(&mut self, bytes: usize) {
+        self.upload_bytes += bytes;
+        if self.upload_bytes < UPLOAD_BYTES {
+            return;
+        }
+        self.upload_bytes = 0;
+        let now = Instant::now();
+        if now - *self.upload_began.get_or_insert(now) >= UPLOAD_TIME {
+            self.upload_began = Some(now);
+            self.client.link().note_upload();
+        }
+    }
+
+    /// A write goes on that had to wait for so long.
+    fn note_wait(&mut self, waited: Duration) {
+        let mut bytes_max = self.unsent_bytes_max;
+        if waited < QUICK {
+            bytes_max = UNSENT_BYTES_MAX.min(2 * bytes_max);
+        } else {
+            self.client.link().note_download();
+        }
+        if waited >= SLOW {
+            bytes_max = UNSENT_BYTES_MIN;
+        }
+        if std::mem::replace(&mut self.unsent_bytes_max, bytes_max) != bytes_max {
+            self.stream.limit_unsent(bytes_max);
+        }
+    }
+
     /// Passes on what a write came to, unless it has been waiting for too long.
     fn written(
         &mut self,
@@ -80,7 +132,10 @@ impl Socket {
         written: Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         if written.is_ready() {
-            self.writing = None;
+            (self.upload_bytes, self.upload_began) = (0, None);
+            if let (Some(patience), Poll::Ready(Ok(_))) = (self.writing.take(), &written) {
+                self.note_wait(Instant::now() + WRITE_WAIT - patience.deadline());
+            }
             return written;
         }
         let patience = self
@@ -97,11 +152,14 @@ pub(super) fn timed_out(why: &'static str) -> io::Error {
 
 impl AsyncRead for Socket {
     fn poll_read(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.stream.with(|it| it.poll_read(cx, buffer))
+        let filled = buffer.filled().len();
+        ready!(self.stream.with(|it| it.poll_read(cx, buffer)))?;
+        self.note_read(buffer.filled().len() - filled);
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -160,7 +218,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap());
         let (client, accepted) = tokio::join!(client, listener.accept());
-        let socket = Socket::new(Corkable::new(accepted.unwrap().0), CancellationToken::new());
+        let stream = Corkable::new(accepted.unwrap().0);
+        let socket = Socket::new(stream, Arc::default(), CancellationToken::new());
         (client.unwrap(), socket)
     }
 
@@ -211,7 +270,7 @@ mod tests {
             if stops {
                 socket.stopping.cancel();
             }
-            let began = tokio::time::Instant::now();
+            let began = Instant::now();
             socket.shutdown().await.unwrap();
             assert_eq!(began.elapsed().as_secs(), expected.as_secs());
         }
@@ -220,7 +279,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_client_that_takes_nothing_is_given_up() {
         let (_client, mut socket) = pair().await;
-        let began = tokio::time::Instant::now();
+        let began = Instant::now();
         let error = socket.write_all(&vec![0; 64 << 20]).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         assert!(began.elapsed() >= WRITE_WAIT);

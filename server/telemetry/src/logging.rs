@@ -103,8 +103,9 @@ const MODULES: [(&str, &str); 12] = [
 /// each packet of a stranger. openraft logs an error for each call to a group that was stopped, and also returns it.
 const SILENT: [&str; 2] = ["memberlist", "openraft::raft::raft_inner"];
 
-/// Libraries that log errors only, unless they are named: they warn of every message to a node that is not there.
-const BRIEF: [&str; 1] = ["openraft"];
+/// Libraries that log errors only, unless they are named: they warn of every message to a node that is not there, and of the
+/// answer to every ping of our own keepalive.
+const BRIEF: [&str; 2] = ["openraft", "h2::proto::ping_pong"];
 
 /// Sends the log of the whole process to stderr, once, until the guard is dropped.
 pub fn init(filter: &str, format: Format) -> Result<Guard, Error> {
