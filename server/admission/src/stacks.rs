@@ -114,6 +114,14 @@ impl ClientStack {
         self.methods.has(path)
     }
 
+    /// Bytes of the largest request that the stack takes at this path.
+    pub fn request_bytes_max(&self, path: &str) -> usize {
+        match self.methods.get(path).rule {
+            crate::auth::Rule::Public => crate::PUBLIC_BYTES_MAX,
+            _ => kelda_proto::limits::REQUEST_BYTES_MAX,
+        }
+    }
+
     /// Puts the stack around a service.
     ///
     /// The service need not speak gRPC. A request names a [`Method`](crate::Method) by its path, has its [`Client`](crate::Client) among

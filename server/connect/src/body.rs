@@ -4,14 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http_body::Body as _;
+use http_body::Body;
 use http_body_util::BodyExt as _;
 use kelda_proto::v1::ErrorReason;
 use tokio::{
     sync::Semaphore,
     time::{Instant, timeout_at},
 };
-use tonic::{Status, body::Body};
+use tonic::Status;
 
 use crate::{
     Encoding, Gathered,
@@ -122,7 +122,11 @@ impl Room {
         self.fit(self.bytes.saturating_sub(bytes))
     }
 
-    fn fit(&mut self, total: usize) -> Result<(), Status> {
+    /// Takes or gives back room until it has so many bytes.
+    ///
+    /// # Errors
+    /// The refusal of a budget that is full.
+    pub fn fit(&mut self, total: usize) -> Result<(), Status> {
         self.resize
             .as_ref()
             .map_or(Ok(()), |resize| resize(total))?;
@@ -136,7 +140,7 @@ impl Room {
 /// # Errors
 /// If it has more than `bytes_max` before or after decompression, finds no room, stalls or breaks off.
 pub async fn read_body(
-    mut body: Body,
+    mut body: impl Body<Data = Bytes, Error = Status> + Unpin,
     encoding: Encoding,
     bytes_max: usize,
     mut room: Room,

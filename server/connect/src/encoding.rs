@@ -1,4 +1,4 @@
-//! The compression of messages: none, or gzip.
+//! The compression of messages: none, gzip or Zstandard.
 
 use std::io::Write as _;
 
@@ -21,6 +21,8 @@ pub enum Encoding {
     Identity,
     /// With gzip.
     Gzip,
+    /// With Zstandard, which only gRPC offers.
+    Zstd,
 }
 
 impl Encoding {
@@ -70,15 +72,27 @@ impl Encoding {
         room: Room,
     ) -> Result<(Bytes, Room), Status> {
         // The protocol lets an empty message stay empty in any encoding.
-        if self == Self::Identity || bytes.is_empty() {
-            return Ok((bytes, room));
-        }
-        inflate(Format::Gzip, bytes, bytes_max, room).await
+        let format = match self {
+            Self::Gzip if !bytes.is_empty() => Format::Gzip,
+            Self::Zstd if !bytes.is_empty() => Format::Zstd,
+            _ => return Ok((bytes, room)),
+        };
+        inflate(format, bytes, bytes_max, room).await
     }
-}
 
-pub(crate) fn gzip(bytes: &[u8]) -> Result<Bytes, Status> {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    encoder.write_all(bytes).map_err(internal)?;
-    encoder.finish().map(Bytes::from).map_err(internal)
+    /// Compresses at the fastest level.
+    ///
+    /// # Errors
+    /// INTERNAL, if the library fails.
+    pub fn compress(self, bytes: Bytes) -> Result<Bytes, Status> {
+        let compressed = match self {
+            Self::Identity => return Ok(bytes),
+            Self::Gzip => {
+                let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+                encoder.write_all(&bytes).and_then(|()| encoder.finish())
+            }
+            Self::Zstd => zstd::bulk::compress(&bytes, 1),
+        };
+        compressed.map(Bytes::from).map_err(internal)
+    }
 }

@@ -10,10 +10,11 @@ use std::{
 use bytes::{Buf as _, Bytes};
 use flate2::bufread::{DeflateDecoder, GzDecoder, ZlibDecoder};
 use tonic::Status;
+use zstd::stream::read::Decoder as ZstdDecoder;
 
 use crate::{
     Gathered, Room,
-    error::{malformed, too_large},
+    error::{internal, malformed, too_large},
 };
 
 /// Each member needs a new decoder, however small it is. Tools that write several put about 64 KiB into each.
@@ -32,12 +33,14 @@ pub(crate) enum Format {
     Gzip,
     /// With zlib's header, as HTTP defines it, or raw, as many senders write it.
     Deflate,
+    Zstd,
 }
 
 enum Decoder {
     Gzip(GzDecoder<Sliced>),
     Zlib(ZlibDecoder<Sliced>),
     Raw(DeflateDecoder<Sliced>),
+    Zstd(ZstdDecoder<'static, Sliced>),
 }
 
 type Step = ControlFlow<(Bytes, Room), Box<Inflating>>;
@@ -67,7 +70,7 @@ pub(crate) async fn inflate(
     let begin = move || {
         let slice = (Instant::now(), 0);
         let inflating = Box::new(Inflating {
-            member: Decoder::new(format, Sliced { rest, slice }),
+            member: Decoder::new(format, Sliced { rest, slice }).map_err(internal)?,
             members: 1,
             bytes: Gathered::default(),
             bytes_max,
@@ -117,7 +120,9 @@ impl Inflating {
                     return Err(too_large(self.bytes.len() + count, self.bytes_max));
                 }
                 Ok(count) => {
-                    self.room.take(count)?;
+                    // The window of Zstandard may hold all of the content once more.
+                    let copies = 1 + usize::from(matches!(self.member, Decoder::Zstd(_)));
+                    self.room.take(copies * count)?;
                     self.bytes.extend(&piece[..count], 0);
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
@@ -136,8 +141,8 @@ impl Inflating {
 }
 
 impl Decoder {
-    fn new(format: Format, input: Sliced) -> Self {
-        match (format, input.rest.first_chunk().copied()) {
+    fn new(format: Format, input: Sliced) -> io::Result<Self> {
+        Ok(match (format, input.rest.first_chunk().copied()) {
             (Format::Gzip, _) => Self::Gzip(GzDecoder::new(input)),
             // A raw stream that began so would have set the padding bits of a stored block.
             (Format::Deflate, Some([method, flags]))
@@ -146,13 +151,15 @@ impl Decoder {
                 Self::Zlib(ZlibDecoder::new(input))
             }
             (Format::Deflate, _) => Self::Raw(DeflateDecoder::new(input)),
-        }
+            (Format::Zstd, _) => Self::Zstd(ZstdDecoder::with_buffer(input)?),
+        })
     }
 
     fn name(&self) -> &'static str {
         match self {
             Self::Gzip(_) => "gzip",
             Self::Zlib(_) | Self::Raw(_) => "deflate",
+            Self::Zstd(_) => "zstd",
         }
     }
 
@@ -161,6 +168,7 @@ impl Decoder {
             Self::Gzip(decoder) => decoder.get_mut(),
             Self::Zlib(decoder) => decoder.get_mut(),
             Self::Raw(decoder) => decoder.get_mut(),
+            Self::Zstd(decoder) => decoder.get_mut(),
         }
     }
 
@@ -169,6 +177,7 @@ impl Decoder {
             Self::Gzip(decoder) => decoder.read(piece),
             Self::Zlib(decoder) => decoder.read(piece),
             Self::Raw(decoder) => decoder.read(piece),
+            Self::Zstd(decoder) => decoder.read(piece),
         }
     }
 }

@@ -14,7 +14,6 @@ use tonic::{Status, body::Body};
 use crate::{
     Encoding, Messages, Turns,
     backend::envelope,
-    encoding::gzip,
     error_json, error_response,
     request::{COMPRESSED, Codec, Form, STREAM_ENCODING, content_type},
     to_json,
@@ -130,7 +129,7 @@ impl Responder {
             message = to_json(&self.descriptor, message)?.into();
         }
         if self.accepted == Encoding::Gzip && message.len() >= COMPRESSED_BYTES_MIN {
-            return Ok((gzip(&message)?, Encoding::Gzip));
+            return Ok((Encoding::Gzip.compress(message)?, Encoding::Gzip));
         }
         Ok((message, Encoding::Identity))
     }

@@ -20,6 +20,7 @@ use tonic::body::Body;
 use tower::{Service, ServiceExt as _, service_fn, util::BoxCloneSyncService};
 
 use super::{
+    compression,
     http::{Refusal, forbidden, refused},
     reused::Reused,
     tls::LacksTls,
@@ -61,6 +62,7 @@ struct Shared<S> {
     stack: ClientStack,
     browsers: BrowserConfig,
     grpc: Arc<Reused<Client<S>>>,
+    compressed: Reused<kelda_connect::Grpc>,
     web: Web<S>,
     pages: Pages<axum::Router>,
     site: Option<Site>,
@@ -89,12 +91,9 @@ impl<S: Grpc> Dispatch<S> {
         type_of: kelda_rest::TypeOf,
     ) -> Self {
         let mut shared = Shared::new(stack, browsers, services, pages);
-        let reused = Arc::clone(&shared.grpc);
-        let grpc = service_fn(move |request: Request<Body>| reused.call(request));
-        let grpc = BoxCloneSyncService::new(grpc.map_response(|it| it.map(Body::new)));
         shared.site = Some(Site::new(
             &shared.stack,
-            grpc,
+            boxed(&shared.grpc),
             &cors(&shared.browsers),
             console,
             type_of,
@@ -109,9 +108,12 @@ impl<S: Grpc> Shared<S> {
     fn new(stack: ClientStack, browsers: BrowserConfig, services: S, pages: axum::Router) -> Self {
         let grpc = stack.service(services);
         let cors = cors(&browsers);
+        let web = stack.grpc_web(grpc.clone(), &cors);
+        let grpc = Arc::new(Reused::new(grpc));
         Self {
-            web: stack.grpc_web(grpc.clone(), &cors),
-            grpc: Arc::new(Reused::new(grpc)),
+            web,
+            compressed: Reused::new(compression::service(&stack, boxed(&grpc))),
+            grpc,
             pages: stack.pages(pages.layer(cors)),
             site: None,
             stack,
@@ -136,6 +138,13 @@ impl<S: Grpc> Shared<S> {
             (kind, _) => kind.map(Target::Stack),
         }
     }
+}
+
+/// The services in their stack, for a translation.
+fn boxed<S: Grpc>(grpc: &Arc<Reused<Client<S>>>) -> kelda_connect::Grpc {
+    let reused = Arc::clone(grpc);
+    let grpc = service_fn(move |request: Request<Body>| reused.call(request));
+    BoxCloneSyncService::new(grpc.map_response(|it| it.map(Body::new)))
 }
 
 impl<S> Clone for Dispatch<S> {
@@ -181,6 +190,10 @@ impl<S: Grpc> Service<Request<Body>> for Dispatch<S> {
             return refuse(forbidden(ErrorReason::OriginNotAllowed, advice));
         }
         match target {
+            Target::Stack(Kind::Grpc) if compression::is_named(request.headers()) => {
+                let inner = shared.compressed.call(request);
+                DispatchFuture::Site { inner }
+            }
             Target::Stack(Kind::Grpc) => DispatchFuture::Grpc {
                 inner: shared.grpc.call(request),
             },

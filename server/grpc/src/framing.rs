@@ -163,7 +163,7 @@ pub(super) fn single_response(message: &impl prost::Message) -> Response<Body> {
     response
 }
 
-/// The refusal of a call that announces compressed messages, as tonic makes it.
+/// The refusal of a call whose compression no translation has removed, as tonic makes it.
 pub(super) fn refuse_compression(request: &HeaderMap) -> Option<Response<Body>> {
     let encoding = request
         .get("grpc-encoding")

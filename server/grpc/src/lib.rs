@@ -9,6 +9,7 @@ mod auth;
 mod backup;
 mod browsers;
 mod cluster;
+mod compression;
 mod connections;
 mod consume;
 mod consume_stream;

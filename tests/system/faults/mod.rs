@@ -6,6 +6,7 @@ mod attacks;
 mod beside;
 mod cancelled;
 mod catching_up;
+mod compression;
 mod crashes;
 mod damaged_reads;
 mod directory;

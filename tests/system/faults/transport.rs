@@ -80,7 +80,7 @@ pub(super) async fn status(response: ResponseFuture) -> Status {
 }
 
 /// Sends a body of any bytes and answers the status that the call ends with.
-async fn call(
+pub(super) async fn call(
     connection: &SendRequest<Bytes>,
     path: &str,
     headers: &[(&str, &str)],

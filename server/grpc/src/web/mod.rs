@@ -13,7 +13,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use http::{
-    Extensions, HeaderName, HeaderValue, Method, Request, Response,
+    HeaderName, HeaderValue, Method, Request, Response,
     header::{ACCESS_CONTROL_REQUEST_METHOD, ORIGIN},
 };
 use kelda_admission::{FromRoute, LateClient, stacks::ClientStack};
@@ -62,7 +62,7 @@ impl Site {
         type_of: TypeOf,
     ) -> Self {
         let budget = Arc::new(stack.clone());
-        let backend = Backend::new(grpc).with_budget(move |request| room(&budget, request));
+        let backend = Backend::new(grpc).with_budget(move |it| room(&budget, LateClient::of(it)));
         let translators = Arc::new(Translators {
             connect: OnceLock::new(),
             backend,
@@ -106,8 +106,8 @@ impl Site {
 }
 
 /// The room and the turns of a request. They are first used after its authentication, so they are those of its principal.
-fn room(stack: &Arc<ClientStack>, request: &Extensions) -> Room {
-    let (stack, late, received) = (Arc::clone(stack), LateClient::of(request), OnceLock::new());
+pub(super) fn room(stack: &Arc<ClientStack>, late: LateClient) -> Room {
+    let (stack, received) = (Arc::clone(stack), OnceLock::new());
     let of_turns = late.clone();
     let resize = move |bytes| {
         received

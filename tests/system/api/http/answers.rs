@@ -174,7 +174,7 @@ async fn every_refused_call_has_the_reason_that_the_contract_gives_it() {
     for (path, message, code, reason) in refused() {
         check(path, &message, "identity", code, reason).await;
     }
-    for encoding in ["gzip", "snappy"] {
+    for encoding in ["br", "snappy"] {
         let code = Code::Unimplemented;
         check(GET_TOPIC, &[], encoding, code, "UNIMPLEMENTED").await;
     }
