@@ -20,7 +20,11 @@ OUTAGE_SECONDS = 65
 
 
 def reports_count(driver: Driver) -> bool:
-    return any(re.search(rf"(^|[ =]){len(TEXTS)}\b", line) for line in driver.logged())
+    log = "\n".join(driver.logged())
+    # The batches of the records may time out one after the other, and a library may log each failure when it happens.
+    failures = re.findall(r"may not be stored .*?\brecords=(\d+)|(\d+) records (?:for \S+ )?have failed", log)
+    in_parts = sum(int(go or other) for go, other in failures)
+    return in_parts == len(TEXTS) or bool(re.search(rf"(^|[ =]){len(TEXTS)}\b", log, re.MULTILINE))
 
 
 async def impatient_producer(driver: Driver, topic: str) -> str:
