@@ -15,6 +15,7 @@ mod kills;
 #[path = "../../../tests/support/cluster/leases.rs"]
 mod leases;
 mod library;
+mod memory;
 mod mistakes;
 mod outages;
 mod pipes;

@@ -60,7 +60,7 @@ serviceAccountName: ""
 
 # Threads that serve connections, and as many that run partitions. Raise it with the CPU request.
 workers: 2
-# No CPU limit: throttling delays heartbeats, which causes elections.
+# No CPU limit: throttling delays heartbeats, which causes elections. A node fits its budgets into the memory limit.
 resources:
   requests: {cpu: "1", memory: 2Gi}
   limits: {memory: 2Gi}

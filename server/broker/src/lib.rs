@@ -13,6 +13,8 @@
 mod age;
 #[path = "core/blocking.rs"]
 mod blocking;
+#[path = "core/budgets.rs"]
+mod budgets;
 #[path = "core/calls/mod.rs"]
 mod calls;
 #[path = "core/catalog.rs"]
@@ -103,6 +105,7 @@ use readiness::Readiness;
 use tokio::{runtime::Handle, sync::watch};
 
 pub use access::AccessAdmin;
+pub use budgets::Budgets;
 pub use calls::{
     Acks, Bounds, Content, Fetch, Fetched, More, OpenStream, PartitionProduced, Produce, Produced,
     ReadBatch, Session, Start, StreamTerms,
@@ -169,6 +172,10 @@ pub struct Config {
     pub compaction_rate: u64,
     /// Memory for the key indexes of all replicas.
     pub key_index_bytes: u64,
+    /// The same before the node's memory lowered it, or 0. Indexes that fit into it stay loaded.
+    pub unlimited_key_index_bytes: u64,
+    /// The other budgets.
+    pub budgets: Budgets,
     /// How fast the scrub reads; 0: there is none.
     pub scrub_bytes_per_second: u64,
     /// Pause between two passes of the scrub.
@@ -198,6 +205,8 @@ impl Default for Config {
             compaction_bytes: 64 << 20,
             compaction_rate: 0,
             key_index_bytes: 1 << 30,
+            unlimited_key_index_bytes: 0,
+            budgets: Budgets::default(),
             scrub_bytes_per_second: 1 << 20,
             scrub_interval: Duration::from_secs(24 * 3600),
             tells_cluster_id: true,

@@ -99,6 +99,7 @@ impl Broker {
         tier: &Arc<Tier>,
     ) -> Self {
         let Resources { storage, config, .. } = resources;
+        let budgets = &config.budgets;
         let catalog = || resources.catalog.clone();
         let raft_groups = || resources.raft_groups.clone();
         let metrics = || Arc::clone(&resources.metrics);
@@ -107,11 +108,11 @@ impl Broker {
         let leads = resources.catalog.group().leads();
 
         let readiness = shared(Readiness::new(leads));
-        let lookup = shared(TopicLookup::new(directory, catalog(), raft_groups(), leads));
+        let lookup = shared(TopicLookup::new(directory, catalog(), raft_groups(), leads, budgets));
         let router = shared(Router::new(lookup(), raft_groups(), readiness(), leaders));
         let health = NodeHealth::new(resources.liveness.clone(), raft_groups(), readiness());
         let changes = ChangeRunner::new(Handle::current());
-        let decompression = Decompression::default();
+        let decompression = Decompression::new(budgets);
         let auth = resources.authenticator.as_ref().map_or(Mode::Off, |it| it.mode());
 
         let (defaults, issuers) = (config.quotas.clone(), || config.oidc_issuers.clone());
@@ -119,6 +120,7 @@ impl Broker {
         let access = AccessAdmin::new(catalog(), raft_groups(), readiness(), issuers());
         let reader = Reader::new(
             lookup(), router(), raft_groups(), readiness(), metrics(), decompression.clone(),
+            budgets,
         );
         let forwarder =
             Forwarder::new(lookup(), router(), raft_groups(), metrics(), Handle::current());

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf};
 
 use clap::{Args, value_parser};
 use kelda_server::{
-    config::{Advertised, Config},
+    config::{Advertised, Config, MEMORY_BYTES_MIN, container_memory},
     node::Node,
     types::Address,
 };
@@ -53,6 +53,10 @@ impl Dev {
             directory::check_alone(&config)?;
             (config.clone(), vec![config])
         } else {
+            if let Some(bytes) = container_memory() {
+                let share = (bytes / u64::from(self.nodes)).max(MEMORY_BYTES_MIN);
+                self.flags.set_default("memory", &share.to_string());
+            }
             let config = self.flags.load_of_cluster()?;
             let nodes = cluster(&config, self.nodes)?;
             directory::check_cluster(&config, self.nodes)?;

@@ -1,8 +1,8 @@
 //! Whether the process may have the files and the memory that its settings allow it.
 
-use std::{fs, path::Path};
+use std::fs;
 
-use kelda_server::config::Config;
+use kelda_server::config::{Config, container_memory};
 use rustix::process::{Resource, getrlimit};
 
 use super::finding::{Check, Finding};
@@ -13,10 +13,6 @@ const MEMORY: Check = Check("memory");
 
 /// For the database, the threads, and connections to other nodes.
 const OTHER_FILES: u64 = 256;
-/// 80 MiB to decompress batches, and the program itself.
-const OTHER_BYTES: u64 = 128 << 20;
-/// Batches of Kafka's producers are also converted, which makes about 200 MiB of those 80.
-const KAFKA_BYTES: usize = 120 << 20;
 
 pub(super) fn open_files(config: &Config) -> Finding {
     // A node raises its soft limit to this.
@@ -35,97 +31,28 @@ pub(super) fn open_files(config: &Config) -> Finding {
 }
 
 pub(super) fn memory(config: &Config) -> Finding {
-    let Some(limit_bytes) = memory_limit(|path| fs::read_to_string(path).ok()) else {
+    let limits = [machine_memory(), container_memory(), config.memory.bytes];
+    let Some(limit_bytes) = limits.into_iter().flatten().min() else {
         return MEMORY.skipped("the system does not report its memory");
     };
-    let needed_bytes = memory_needed(config);
+    let needed_bytes = config.memory_needed();
     let [limit, needed] =
         [limit_bytes, needed_bytes].map(|it| human(it.try_into().unwrap_or(i64::MAX)));
     let detail = format!("the limit is {limit}; the node may need {needed} under load");
-    if limit_bytes < needed_bytes {
-        let fix = "add memory, or lower --in-flight-bytes, --receive-bytes, --answer-bytes or --cache-bytes";
-        MEMORY.warning(detail, fix)
-    } else {
-        MEMORY.ok(detail)
+    if limit_bytes >= needed_bytes {
+        return MEMORY.ok(detail);
     }
+    let fix = match config.memory.bytes {
+        Some(bytes) if bytes <= limit_bytes => "add memory, or lower the budgets that you have set",
+        _ => "set --memory to the memory that the node may use",
+    };
+    MEMORY.warning(detail, fix)
 }
 
-fn memory_needed(config: &Config) -> u64 {
-    let forwarded_bytes = config.raft_port().map_or(0, |_| config.in_flight_bytes);
-    let budgets = [
-        config.tail_bytes,
-        config.cache_bytes,
-        config.in_flight_bytes,
-        forwarded_bytes,
-        config.receive_bytes,
-        // Requests that their calls have not read yet.
-        config.receive_bytes / 4,
-        config.answer_bytes,
-        config.kafka_port.map_or(0, |_| KAFKA_BYTES),
-    ];
-    let budgets = budgets.into_iter().map(|it| it as u64);
-    budgets.fold(OTHER_BYTES + config.session_bytes, u64::saturating_add)
-}
-
-/// The memory of the machine, or the lowest limit of the control groups that this process is in.
-fn memory_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
-    let machine = read(Path::new("/proc/meminfo"))?;
+fn machine_memory() -> Option<u64> {
+    let machine = fs::read_to_string("/proc/meminfo").ok()?;
     let total = machine
         .lines()
         .find_map(|it| it.strip_prefix("MemTotal:"))?;
-    let mut lowest = total.strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024;
-    for line in read(Path::new("/proc/self/cgroup"))
-        .unwrap_or_default()
-        .lines()
-    {
-        let (root, file, group) = match Vec::from_iter(line.splitn(3, ':'))[..] {
-            [_, "", group] => ("/sys/fs/cgroup", "memory.max", group),
-            [_, "memory", group] => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", group),
-            _ => continue,
-        };
-        let groups = Path::new(group.trim_start_matches('/')).ancestors();
-        let limits = groups.filter_map(|it| read(&Path::new(root).join(it).join(file)));
-        lowest = limits
-            .filter_map(|it| it.trim().parse().ok())
-            .fold(lowest, u64::min);
-    }
-    Some(lowest)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_lowest_limit_above_the_process_counts() {
-        for (groups, expected) in [
-            ("0::/", 4096),
-            ("0::/pod/one", 3000),
-            ("4:memory:/a/b", 2000),
-        ] {
-            let read = |path: &Path| {
-                let text = match path.to_str()? {
-                    "/proc/meminfo" => "MemTotal:   4 kB\nMemFree: 1 kB\n",
-                    "/proc/self/cgroup" => groups,
-                    "/sys/fs/cgroup/pod/one/memory.max" => "max\n",
-                    "/sys/fs/cgroup/pod/memory.max" => "3000\n",
-                    "/sys/fs/cgroup/memory/memory.limit_in_bytes" => "2000\n",
-                    _ => return None,
-                };
-                Some(text.to_owned())
-            };
-            assert_eq!(memory_limit(read), Some(expected), "{groups}");
-        }
-    }
-
-    #[test]
-    fn all_budgets_count_and_forwarded_records_only_in_a_cluster() {
-        assert_eq!(memory_needed(&Config::default()), 1152 << 20);
-        assert_eq!(memory_needed(&Config::of_cluster()), 1408 << 20);
-        let with_kafka = Config {
-            kafka_port: Some(0),
-            ..Config::default()
-        };
-        assert_eq!(memory_needed(&with_kafka), 1272 << 20);
-    }
+    Some(total.strip_suffix("kB")?.trim().parse::<u64>().ok()? * 1024)
 }

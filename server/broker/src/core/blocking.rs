@@ -5,22 +5,14 @@ use std::sync::{
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-use kelda_admission::{Client, TURNS_MAX};
-use kelda_proto::limits::DECOMPRESSED_BYTES_MAX;
+use kelda_admission::Client;
 use tokio::{
     runtime::{Builder, Runtime},
     sync::Semaphore,
     task::JoinError,
 };
 
-use super::Error;
-
-/// Batches that are decompressed at a time. Each takes memory for a record and the window of its decoder: usually less
-/// than 3 MiB, at most as much as a whole batch. No setting counts it, so it must stay small.
-const DECOMPRESSED_AT_ONCE: usize = 5;
-
-/// Most slices of filtered reads at a time. Each may decompress a whole batch.
-const SCANS_AT_ONCE_MAX: usize = 4;
+use super::{Budgets, Error};
 
 /// Schemas that are compiled or compared for clients at a time. An address has only one turn for that.
 const SCHEMAS_AT_ONCE: usize = 2;
@@ -36,12 +28,6 @@ static SCAN_POOL: LazyLock<Runtime> = LazyLock::new(|| {
         .build()
         .expect("a runtime without drivers needs nothing from the system")
 });
-
-// However much one client has to decompress, permits remain for others.
-const _: () = assert!(TURNS_MAX < DECOMPRESSED_AT_ONCE);
-
-// The help of `--answer-bytes` and `docs/reference/configuration.md` name this sum.
-const _: () = assert!(DECOMPRESSED_AT_ONCE * DECOMPRESSED_BYTES_MAX == 80 << 20);
 
 /// Runs `work` on the blocking pool. It goes on if the caller is dropped.
 pub(super) async fn run_blocking<T: Send + 'static>(
@@ -114,21 +100,19 @@ pub(super) struct Decompression {
     purpose: Purpose,
 }
 
-impl Default for Decompression {
-    fn default() -> Self {
+impl Decompression {
+    pub(super) fn new(budgets: &Budgets) -> Self {
         Self {
-            permits: Arc::new(Semaphore::new(DECOMPRESSED_AT_ONCE)),
+            permits: Arc::new(Semaphore::new(budgets.decompressions)),
             purpose: Purpose::Records,
         }
     }
-}
 
-impl Decompression {
     /// A separate limit for filtered reads, which would otherwise keep every core busy. They get half of the cores.
-    pub(super) fn for_scans() -> Self {
+    pub(super) fn for_scans(budgets: &Budgets) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
-            permits: Arc::new(Semaphore::new((cores / 2).clamp(1, SCANS_AT_ONCE_MAX))),
+            permits: Arc::new(Semaphore::new((cores / 2).clamp(1, budgets.scans))),
             purpose: Purpose::Scans,
         }
     }
@@ -191,6 +175,8 @@ mod tests {
     use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
     use tokio::{sync::oneshot, time::timeout};
 
+    use kelda_admission::TURNS_MAX;
+
     use super::*;
 
     /// Longer than anything here takes, unless it hangs.
@@ -198,11 +184,11 @@ mod tests {
 
     #[tokio::test]
     async fn so_many_batches_are_decompressed_at_a_time_and_no_more() {
-        let decompression = Decompression::default();
+        let decompression = Decompression::new(&Budgets::default());
         let at_once = Arc::new(AtomicUsize::new(0));
         // Nobody gets on before all of them are at work.
-        let all = Arc::new(Barrier::new(DECOMPRESSED_AT_ONCE));
-        let works = (0..DECOMPRESSED_AT_ONCE * 5).map(|_| {
+        let all = Arc::new(Barrier::new(Budgets::default().decompressions));
+        let works = (0..Budgets::default().decompressions * 5).map(|_| {
             let (at_once, all) = (Arc::clone(&at_once), Arc::clone(&all));
             let decompression = &decompression;
             let work = move || {
@@ -215,7 +201,7 @@ mod tests {
         });
         for now in join_all(works).await {
             let now = now.expect("the work ends");
-            assert!(now <= DECOMPRESSED_AT_ONCE, "{now} at a time");
+            assert!(now <= Budgets::default().decompressions, "{now} at a time");
         }
     }
 
@@ -224,9 +210,13 @@ mod tests {
     async fn only_scans_have_a_lower_priority() {
         let niceness = || rustix::process::getpriority_process(None).unwrap();
         let (usual, client) = (niceness(), Client::default());
-        let scan = Decompression::for_scans().run(&client, niceness).await;
+        let scan = Decompression::for_scans(&Budgets::default())
+            .run(&client, niceness)
+            .await;
         assert_eq!(scan.unwrap(), (usual + SCAN_NICENESS).min(19));
-        let other = Decompression::default().run(&client, niceness).await;
+        let other = Decompression::new(&Budgets::default())
+            .run(&client, niceness)
+            .await;
         assert_eq!((other.unwrap(), niceness()), (usual, usual));
     }
 
@@ -240,7 +230,7 @@ mod tests {
             }
             end.send(()).map_err(|()| Error::NotReady)
         };
-        let (work, client) = (Decompression::default(), Client::default());
+        let (work, client) = (Decompression::new(&Budgets::default()), Client::default());
         tokio::select! {
             _ = work.run_in_steps(&client, endless) => panic!("it goes on"),
             begun = begun => begun.unwrap(),
@@ -250,12 +240,12 @@ mod tests {
 
     #[tokio::test]
     async fn the_scans_and_schemas_of_a_client_do_not_hold_up_its_other_work() {
-        other_work_goes_on_beside(Decompression::for_scans()).await;
+        other_work_goes_on_beside(Decompression::for_scans(&Budgets::default())).await;
         other_work_goes_on_beside(Decompression::for_schemas()).await;
     }
 
     async fn other_work_goes_on_beside(slow: Decompression) {
-        let (client, others) = (Client::default(), Decompression::default());
+        let (client, others) = (Client::default(), Decompression::new(&Budgets::default()));
         let (_kept, gates): (Vec<_>, Vec<_>) =
             (0..TURNS_MAX).map(|_| oneshot::channel::<()>()).unzip();
         let endless = gates
@@ -272,10 +262,10 @@ mod tests {
 
     #[tokio::test]
     async fn whoever_has_much_to_decompress_leaves_room_for_others() {
-        let decompression = Decompression::default();
+        let decompression = Decompression::new(&Budgets::default());
         let greedy = Client::default();
         let (mut kept, mut endless) = (Vec::new(), FuturesUnordered::new());
-        for _ in 0..DECOMPRESSED_AT_ONCE * 5 {
+        for _ in 0..Budgets::default().decompressions * 5 {
             // The work goes on until the other end is dropped.
             let (keep, gate) = oneshot::channel::<()>();
             kept.push(keep);

@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeSet, ops::RangeInclusive, time::Duration};
 
-use super::{Config, Error, RAFT_PORT_OFFSET, directories::identity, peer_address};
+use super::{
+    Config, Error, RAFT_PORT_OFFSET, directories::identity, memory::MEMORY_BYTES_MIN, peer_address,
+};
 use crate::{
     machine::catalog::{validate_node_name, validate_rack},
     storage::WRITERS_MAX,
@@ -14,6 +16,7 @@ const CLUSTER_PORT_MAX: u16 = u16::MAX.saturating_add_signed(-RAFT_PORT_OFFSET);
 const MIB: usize = 1 << 20;
 /// Two of the largest request or answer, and what the last frame of one may bring of the next: a connection takes half.
 pub(super) const TRANSFER_BYTES_MIN: usize = 34 * MIB;
+pub(super) const IN_FLIGHT_BYTES_MIN: usize = 32 * MIB;
 /// Nodes that found a cluster together, at most: all of them must be there at once.
 const BOOTSTRAP_EXPECT_MAX: usize = 9;
 /// Shorter intervals only burn a core; longer ones make gossip blind.
@@ -169,7 +172,13 @@ impl Config {
 
     fn check_memory(&self, require: &mut impl FnMut(bool, &str)) {
         require(
-            self.in_flight_bytes >= 32 * MIB,
+            self.memory
+                .bytes
+                .is_none_or(|it| it == 0 || it >= MEMORY_BYTES_MIN),
+            "--memory must be 0 or at least 64 MiB: give it with a unit, such as 512MiB",
+        );
+        require(
+            self.in_flight_bytes >= IN_FLIGHT_BYTES_MIN,
             "--in-flight-bytes must be at least 32 MiB, the size of two requests",
         );
         require(

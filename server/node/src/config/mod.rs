@@ -14,6 +14,7 @@ mod flags;
 mod former;
 mod gossip;
 mod kafka;
+mod memory;
 mod modules;
 mod network;
 pub mod path;
@@ -40,6 +41,7 @@ pub use self::{
     flags::Flags,
     gossip::read_cluster_keys,
     kafka::KafkaCompression,
+    memory::{MEMORY_BYTES_MIN, MemorySettings, container_memory},
     security::{AuthMode, TlsMode},
     sources::Loaded,
     tier::{TierSettings, TierStore},
@@ -304,6 +306,8 @@ pub struct Config {
     /// writer.
     #[arg(long, value_name = "N", default_value = "0", help_heading = LIMITS)]
     pub storage_writers: usize,
+    #[command(flatten)]
+    pub memory: MemorySettings,
     /// Memory for recently appended records, which are then read without the disk
     #[arg(long, value_name = "SIZE", value_parser = size::size_in_memory, default_value = "32MiB", help_heading = MEMORY)]
     pub tail_bytes: usize,
@@ -334,8 +338,6 @@ pub struct Config {
     #[arg(long, value_name = "SIZE", value_parser = size::size_in_memory, default_value = "256MiB", help_heading = MEMORY)]
     pub receive_bytes: usize,
     /// Memory for responses that are being sent; when it is full, calls wait
-    ///
-    /// Decompressing batches takes up to 80 MiB more (about 200 MiB with --kafka-port), and 64 MiB for filters.
     #[arg(long, value_name = "SIZE", value_parser = size::size_in_memory, default_value = "256MiB", help_heading = MEMORY)]
     pub answer_bytes: usize,
     /// Interval of the retention check, which deletes old records

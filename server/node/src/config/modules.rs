@@ -32,6 +32,8 @@ impl Config {
             compaction_bytes: self.compaction_bytes,
             compaction_rate: self.compaction_bytes_per_second,
             key_index_bytes: self.key_index_bytes,
+            unlimited_key_index_bytes: self.memory.unlimited_key_index_bytes,
+            budgets: self.memory.budgets,
             scrub_bytes_per_second: self.scrub_bytes_per_second,
             scrub_interval: self.scrub_interval,
             quotas: self.quotas.clone(),

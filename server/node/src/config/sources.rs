@@ -2,6 +2,7 @@
 //! parser, that of the command line, reads them: a value is written the same way everywhere.
 
 use std::{
+    collections::BTreeSet,
     ffi::{OsStr, OsString},
     path::Path,
 };
@@ -50,6 +51,8 @@ struct Entry {
 struct Sum {
     parser: Command,
     settings: Settings,
+    /// The names of those that are no defaults.
+    given: BTreeSet<String>,
     data_dir: DataDir,
     mistakes: Vec<String>,
     warnings: Vec<String>,
@@ -95,6 +98,7 @@ impl Sum {
         Self {
             parser: parser(),
             settings: defaults.clone(),
+            given: BTreeSet::new(),
             data_dir: DataDir {
                 typed: directory.clone(),
                 literal: directory,
@@ -220,11 +224,13 @@ impl Sum {
                 return Err("the list has only commas: write [] for an empty one".to_owned());
             }
             self.settings.remove(name);
+            self.given.remove(name);
             return Ok(());
         }
         let setting = Settings::from([(name.clone(), values.join(OsStr::new(",")))]);
         read(&setting)?;
         self.settings.extend(setting);
+        self.given.insert(name.clone());
         Ok(())
     }
 
@@ -238,6 +244,7 @@ impl Sum {
             config.data_dir = directories.map_err(|it| Error(vec![format!("--data-dir: {it}")]))?;
         }
         former::raise(&mut config, &mut self.warnings);
+        config.fit_memory(|name| self.given.contains(name));
         config.validate()?;
         let warnings = self.warnings;
         Ok(Loaded { config, warnings })

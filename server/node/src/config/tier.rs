@@ -112,26 +112,27 @@ impl TierSettings {
         }
         Ok(())
     }
-
-    pub(crate) fn broker(&self, runtime: &Handle, workers: usize) -> Option<TierConfig> {
-        let workers = workers as u64;
-        self.store.as_ref().map(|opened| TierConfig {
-            store: Arc::clone(&opened.store),
-            location: opened.location.clone(),
-            runtime: runtime.clone(),
-            segment_bytes: self.segment_bytes,
-            delete_delay: self.delete_delay,
-            read_bytes: self.read_bytes,
-            read_bytes_per_second: self.read_bytes_per_second.unwrap_or(READ_RATE * workers),
-            upload_bytes_per_second: self
-                .upload_bytes_per_second
-                .unwrap_or(UPLOAD_RATE * workers),
-            page_segments: self.page_segments,
-        })
-    }
 }
 
 impl Config {
+    pub(crate) fn broker_tier(&self, runtime: &Handle) -> Option<TierConfig> {
+        let (tier, workers) = (&self.tier, self.worker_count() as u64);
+        tier.store.as_ref().map(|opened| TierConfig {
+            store: Arc::clone(&opened.store),
+            location: opened.location.clone(),
+            runtime: runtime.clone(),
+            segment_bytes: tier.segment_bytes,
+            delete_delay: tier.delete_delay,
+            read_bytes: tier.read_bytes,
+            upload_bytes: self.memory.budgets.upload_bytes,
+            read_bytes_per_second: tier.read_bytes_per_second.unwrap_or(READ_RATE * workers),
+            upload_bytes_per_second: tier
+                .upload_bytes_per_second
+                .unwrap_or(UPLOAD_RATE * workers),
+            page_segments: tier.page_segments,
+        })
+    }
+
     pub(super) fn check_tier(&self, require: &mut impl FnMut(bool, &str)) {
         let tier = &self.tier;
         require(

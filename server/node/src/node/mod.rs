@@ -129,6 +129,7 @@ impl Node {
         let kafka = KafkaPort::new(kafka, &config).await;
         let marker = claim(&config)?;
         let threads = Threads::start(&config)?;
+        config.log_memory();
         let metrics = Metrics::with(VERSION, config.named_max(), threads.export.as_ref());
         program.heap.register(metrics.instruments());
         crate::telemetry::register_cpu_budget(metrics.instruments(), config.workers);
@@ -394,11 +395,7 @@ impl Start {
             },
             config: broker::Config {
                 kafka_address: self.kafka.as_ref().map(|it| it.advertised.clone()),
-                tier: tier.and_then(|it| {
-                    self.config
-                        .tier
-                        .broker(it.handle(), self.config.worker_count())
-                }),
+                tier: tier.and_then(|it| self.config.broker_tier(it.handle())),
                 ..self.config.broker()
             },
             authenticator: self.security.authenticator.clone(),

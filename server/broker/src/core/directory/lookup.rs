@@ -49,6 +49,7 @@ impl TopicLookup {
         catalog: CatalogGroup,
         raft_groups: Groups,
         is_current: bool,
+        budgets: &crate::Budgets,
     ) -> Self {
         Self {
             directory,
@@ -56,7 +57,7 @@ impl TopicLookup {
             raft_groups,
             is_current: AtomicBool::new(is_current),
             started: Instant::now(),
-            schemas: SchemaCache::default(),
+            schemas: SchemaCache::new(budgets.schema_cache_bytes),
         }
     }
 

@@ -105,6 +105,7 @@ impl Reader {
         readiness: Arc<Readiness>,
         metrics: Arc<Metrics>,
         decompression: Decompression,
+        budgets: &crate::Budgets,
     ) -> Self {
         let path = ReadPath {
             lookup,
@@ -113,9 +114,9 @@ impl Reader {
             readiness,
             metrics,
             decompression,
-            pages: Pages::default(),
+            pages: Pages::new(budgets.page_cache_bytes),
             filters: Filters::default(),
-            scans: Decompression::for_scans(),
+            scans: Decompression::for_scans(budgets),
         };
         Self {
             path: Arc::new(path),

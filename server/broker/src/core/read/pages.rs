@@ -22,8 +22,6 @@ use super::{
 };
 use crate::{Error, ReadBatch, contract::offset};
 
-/// Memory of the cache: two of the largest batches.
-const CACHE_BYTES: usize = 36 << 20;
 /// A new page evicts those of this age, so that a light load does not fill the cache with pages that nobody needs.
 const AGE_MAX: Duration = Duration::from_secs(60);
 /// A page ends with the batch that takes it beyond this.
@@ -62,8 +60,10 @@ struct Row {
 }
 
 /// The newest pages of a node.
-#[derive(Default)]
-pub(crate) struct Pages(Mutex<Cache>);
+pub(crate) struct Pages {
+    cache: Mutex<Cache>,
+    bytes_max: usize,
+}
 
 #[derive(Default)]
 struct Cache {
@@ -177,8 +177,13 @@ impl Page {
 }
 
 impl Pages {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        let cache = Mutex::default();
+        Self { cache, bytes_max }
+    }
+
     fn get(&self, id: PartitionId, offset: i64) -> Option<Arc<Page>> {
-        let cache = self.0.locked();
+        let cache = self.cache.locked();
         let (_, page) = cache
             .pages
             .range((id, i64::MIN)..=(id, offset))
@@ -187,7 +192,7 @@ impl Pages {
     }
 
     pub(super) fn add(&self, id: PartitionId, page: &Arc<Page>) {
-        let mut cache = self.0.locked();
+        let mut cache = self.cache.locked();
         cache.bytes += page.memory();
         // The pages of an earlier base begin elsewhere, and would hide parts of this one.
         if offset(page.base_offset) < page.version.end
@@ -203,8 +208,10 @@ impl Pages {
         }
         cache.pages.insert((id, page.base_offset), Arc::clone(page));
         cache.order.push_back((id, Arc::clone(page)));
-        while let Some((_, oldest)) = cache.order.front()
-            && (cache.bytes > CACHE_BYTES || oldest.read_at() + AGE_MAX <= page.read_at())
+        // The new page stays even if it is too large, or each small read would decompress it again.
+        while cache.order.len() > 1
+            && let Some((_, oldest)) = cache.order.front()
+            && (cache.bytes > self.bytes_max || oldest.read_at() + AGE_MAX <= page.read_at())
             && let Some((id, old)) = cache.order.pop_front()
         {
             cache.bytes -= old.memory();
@@ -223,7 +230,7 @@ impl Pages {
 impl Reader {
     /// Empties the cache of pages.
     pub fn drop_caches(&self) {
-        *self.path.pages.0.locked() = Cache::default();
+        *self.path.pages.cache.locked() = Cache::default();
     }
 
     /// A page that has the record or the hole at an offset, wherever the partition is led.
@@ -366,6 +373,8 @@ mod tests {
 
     use super::*;
 
+    const CACHE_BYTES: usize = 1 << 20;
+
     fn page(offsets: Range<i64>, bytes: usize) -> Arc<Page> {
         let row = |offset| Row {
             offset,
@@ -384,7 +393,7 @@ mod tests {
 
     #[test]
     fn a_page_is_found_only_by_its_partition_and_its_offsets() {
-        let (pages, id) = (Pages::default(), PartitionId::new(1, 1));
+        let (pages, id) = (Pages::new(CACHE_BYTES), PartitionId::new(1, 1));
         pages.add(id, &page(1..3, 0));
         pages.add(id, &page(4..5, 0));
         let found = [i64::MIN, 0, 1, 2, 3, 4, 5, i64::MAX]
@@ -400,7 +409,7 @@ mod tests {
 
     #[test]
     fn a_full_cache_frees_its_oldest_page_but_not_the_one_that_replaced_it() {
-        let (pages, id) = (Pages::default(), PartitionId::new(1, 0));
+        let (pages, id) = (Pages::new(CACHE_BYTES), PartitionId::new(1, 0));
         // Three fit.
         let added = [0, 1, 0, 2, 3].map(|at| page(at..at + 1, CACHE_BYTES / 4));
         added.iter().for_each(|page| pages.add(id, page));
@@ -416,7 +425,11 @@ mod tests {
 
     #[test]
     fn a_new_page_evicts_old_ones_from_a_cache_with_room() {
-        let (pages, id, start) = (Pages::default(), PartitionId::new(1, 0), Instant::now());
+        let (pages, id, start) = (
+            Pages::new(CACHE_BYTES),
+            PartitionId::new(1, 0),
+            Instant::now(),
+        );
         for (at, later) in [(0, Duration::ZERO), (1, AGE_MAX / 2), (2, AGE_MAX)] {
             let mut page = page(at..at + 1, 0);
             Arc::get_mut(&mut page).unwrap().log_start.1 = start + later;

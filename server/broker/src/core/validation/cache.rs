@@ -18,8 +18,6 @@ use tokio::sync::Semaphore;
 
 use crate::{Error, SchemaError, blocking::run_blocking};
 
-/// Memory of all compiled schemas, about.
-const CACHE_BYTES_MAX: usize = 128 << 20;
 /// Memory that a byte of a descriptor set takes when it is loaded, about.
 const LOADED_BYTES_PER_BYTE: usize = 24;
 const COMPILED_AT_ONCE: usize = 2;
@@ -43,6 +41,7 @@ type Key = (Bytes, String);
 struct Entries<T> {
     by_key: HashMap<Key, Entry<T>>,
     uses: u64,
+    bytes_max: usize,
 }
 
 struct Entry<T> {
@@ -51,16 +50,14 @@ struct Entry<T> {
     last_use: u64,
 }
 
-impl Default for SchemaCache {
-    fn default() -> Self {
+impl SchemaCache {
+    pub(crate) fn new(bytes_max: usize) -> Self {
         Self {
-            entries: Arc::new(Mutex::new(Entries::new())),
+            entries: Arc::new(Mutex::new(Entries::new(bytes_max))),
             compilers: Arc::new(Semaphore::new(COMPILED_AT_ONCE)),
         }
     }
-}
 
-impl SchemaCache {
     /// The newest schema of a topic, if it has one.
     pub(crate) async fn schema(&self, topic: &Topic) -> Result<Option<Schema>, Error> {
         Ok(self.compiled(topic).await?.map(|it| it.schema.clone()))
@@ -126,8 +123,9 @@ impl Compiled {
 }
 
 impl<T: Clone> Entries<T> {
-    fn new() -> Self {
+    fn new(bytes_max: usize) -> Self {
         Self {
+            bytes_max,
             by_key: HashMap::new(),
             uses: 0,
         }
@@ -143,10 +141,10 @@ impl<T: Clone> Entries<T> {
     /// It goes through all entries, which costs less than the compilation before it.
     fn insert(&mut self, key: Key, value: T, bytes: usize) {
         let mut total = bytes + self.by_key.values().map(|it| it.bytes).sum::<usize>();
-        if total > CACHE_BYTES_MAX {
+        if total > self.bytes_max {
             let mut entries: Vec<_> = self.by_key.drain().collect();
             entries.sort_unstable_by_key(|(_, it)| Reverse(it.last_use));
-            while let Some((_, oldest)) = entries.pop_if(|_| total > CACHE_BYTES_MAX) {
+            while let Some((_, oldest)) = entries.pop_if(|_| total > self.bytes_max) {
                 total -= oldest.bytes;
             }
             self.by_key.extend(entries);
@@ -171,12 +169,12 @@ mod tests {
     #[test]
     fn the_schemas_that_were_used_longest_ago_make_room() {
         let key = |number: usize| (Bytes::new(), number.to_string());
-        let mut entries = Entries::new();
+        let mut entries = Entries::new(400);
         for number in 0..4 {
-            entries.insert(key(number), number, CACHE_BYTES_MAX / 4);
+            entries.insert(key(number), number, 100);
         }
         assert_eq!(entries.get(&key(0)), Some(0));
-        entries.insert(key(4), 4, CACHE_BYTES_MAX / 2);
+        entries.insert(key(4), 4, 200);
         let kept: Vec<_> = (0..5).filter_map(|it| entries.get(&key(it))).collect();
         assert_eq!(kept, [0, 3, 4]);
     }

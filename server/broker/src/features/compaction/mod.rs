@@ -71,7 +71,7 @@ impl Compactor {
             raft_groups: resources.raft_groups.clone(),
             storage: resources.storage.clone(),
             clock: AgeClock::new(resources.raft_groups.peers().clocks().clone()),
-            workers: Decompression::for_scans(),
+            workers: Decompression::for_scans(&resources.config.budgets),
             key_bytes: resources.config.compaction_bytes,
             bytes_per_second: resources.config.compaction_rate,
             requested: Notify::new(),

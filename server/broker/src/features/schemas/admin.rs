@@ -72,7 +72,7 @@ impl SchemaAdmin {
             stats,
             readiness,
             work: Decompression::for_schemas(),
-            conversions: Decompression::default(),
+            conversions: Decompression::new(&crate::Budgets::default()),
         }
     }
 

@@ -34,10 +34,14 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(3);
 const FAR_BEHIND: u64 = 1 << 20;
 /// They take 2 MiB outside the budget. Further deleted keys count as damaged.
 const DELETED_MAX: usize = 100_000;
+/// Records that were on their way may exceed even a small budget by this much.
+const OVERSHOOT_BYTES_MIN: u64 = 64 << 20;
 
 /// The memory of all key indexes of a node.
 pub(super) struct Budget {
     pub(super) limit_bytes: u64,
+    /// Indexes are dropped only far beyond this.
+    loaded_bytes: u64,
     keys: AtomicU64,
     bytes: AtomicU64,
 }
@@ -76,12 +80,19 @@ pub(super) struct Loaded {
 }
 
 impl Budget {
-    pub(super) fn new(limit_bytes: u64) -> Self {
+    pub(super) fn new(config: &crate::Config) -> Self {
         Self {
-            limit_bytes,
+            limit_bytes: config.key_index_bytes,
+            loaded_bytes: config.key_index_bytes.max(config.unlimited_key_index_bytes),
             keys: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
         }
+    }
+
+    /// Whether an index must go.
+    pub(super) fn is_far_exceeded(&self) -> bool {
+        let limit = self.loaded_bytes;
+        self.bytes().saturating_sub(limit) > limit.max(OVERSHOOT_BYTES_MIN)
     }
 
     pub(super) fn keys(&self) -> u64 {
@@ -330,6 +341,21 @@ fn servable(view: PartitionView, may_lead: impl FnOnce() -> bool) -> Result<Part
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_budget_that_the_memory_has_lowered_drops_no_index_that_fitted_before() {
+        for (unlimited, mebibytes, is_dropped) in
+            [(0, 81, true), (1024, 2048, false), (1024, 2049, true)]
+        {
+            let budget = Budget::new(&crate::Config {
+                key_index_bytes: 16 << 20,
+                unlimited_key_index_bytes: unlimited << 20,
+                ..crate::Config::default()
+            });
+            budget.bytes.store(mebibytes << 20, Relaxed);
+            assert_eq!(budget.is_far_exceeded(), is_dropped, "{mebibytes}");
+        }
+    }
 
     #[test]
     fn a_deposed_leader_does_not_take_the_records_that_it_lacks_for_trimmed() {

@@ -31,8 +31,6 @@ const RECORDS_MAX: usize = 64 << 10;
 const RECORDS_AT_ONCE: usize = 1024;
 /// Fewer plain bytes are decoded faster than they get to another thread and back.
 const INLINE_BYTES_MAX: usize = 64 << 10;
-/// Records that were on their way may exceed even a small budget by this much.
-const OVERSHOOT_BYTES_MIN: u64 = 64 << 20;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The settings of a topic that its indexes depend on.
@@ -108,7 +106,7 @@ impl Indexer<'_> {
                     }
                 }
                 Ok(changes) => {
-                    if self.apply(&changes).await && self.is_far_over_budget() {
+                    if self.apply(&changes).await && self.budget.is_far_exceeded() {
                         return self.unload().await;
                     }
                 }
@@ -218,11 +216,6 @@ impl Indexer<'_> {
     }
 
     /// Leaders refuse keys at the budget. But a topic may have more keys when it gets its index, and a follower cannot refuse any.
-    fn is_far_over_budget(&self) -> bool {
-        let limit = self.budget.limit_bytes;
-        self.budget.bytes().saturating_sub(limit) > limit.max(OVERSHOOT_BYTES_MIN)
-    }
-
     /// Gives the index up, and waits until the log or the other indexes have become smaller.
     async fn unload(&self) {
         let (topic, partition) = (&self.log.topic, self.log.number.0);

@@ -71,7 +71,7 @@ impl Tables {
         compactor: Compactor,
         readiness: Arc<Readiness>,
     ) -> Self {
-        let budget = Arc::new(Budget::new(resources.config.key_index_bytes));
+        let budget = Arc::new(Budget::new(&resources.config));
         let (metrics, observed) = (Arc::clone(&resources.metrics), Arc::clone(&budget));
         let observe = move || (observed.keys(), observed.bytes());
         metrics.tables().observe_index(budget.limit_bytes, observe);

@@ -77,7 +77,9 @@ pub struct TierConfig {
     pub delete_delay: Duration,
     /// Memory for reads from the store.
     pub read_bytes: usize,
-    /// Rate of those reads while producers write, beyond the growth of tiered partitions; 0: no limit.
+    /// Memory for uploads.
+    pub upload_bytes: usize,
+    /// Rate of reads while producers write, beyond the growth of tiered partitions; 0: no limit.
     pub read_bytes_per_second: u64,
     /// The same for uploads.
     pub upload_bytes_per_second: u64,

@@ -2,6 +2,7 @@
 
 mod directories;
 mod former;
+mod memory;
 mod ordinary;
 
 use std::fmt::Debug;

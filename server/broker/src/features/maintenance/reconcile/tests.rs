@@ -151,7 +151,13 @@ async fn a_node_that_is_behind_the_catalog_denies_no_topic_that_exists() {
     let fixture = Fixture::new().await;
     let (publisher, directory) = watch::channel(Arc::new(Directory::default()));
     let (catalog, raft_groups) = (fixture.catalog.clone(), fixture.raft_groups.clone());
-    let lookup = TopicLookup::new(directory, catalog, raft_groups, true);
+    let lookup = TopicLookup::new(
+        directory,
+        catalog,
+        raft_groups,
+        true,
+        &crate::Budgets::default(),
+    );
     fixture.create("new").await;
     let open = command::OpenTopic {
         name: "new".to_owned(),

@@ -70,12 +70,17 @@ pub(crate) async fn run(
     retention_interval: Duration,
 ) {
     let segment_bytes = tier.config().map_or(1, |it| it.segment_bytes as u64);
+    let upload_bytes = tier.config().map_or(0, |it| it.upload_bytes as u64);
     let rate = tier.config().map_or(0, |it| it.upload_bytes_per_second);
     let mut uploader = Uploader {
         raft_groups: raft_groups.clone(),
         retention_interval,
         segment_bytes,
-        budget: Budget::new(segment_bytes, RateLimit::new(&tier.traffic, rate)),
+        budget: Budget::new(
+            upload_bytes,
+            segment_bytes,
+            RateLimit::new(&tier.traffic, rate),
+        ),
         releases: Arc::new(Semaphore::new(RELEASES_AT_ONCE)),
         jobs: JoinSet::new(),
     };

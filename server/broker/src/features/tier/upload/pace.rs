@@ -9,8 +9,6 @@ use tokio::{
 
 use crate::tier::rate::RateLimit;
 
-/// Memory of the segments that a node uploads at a time, unless two segments are larger.
-const BUDGET_BYTES: u64 = 128 << 20;
 /// The budget is divided into so many permits, which also limits the number of puts.
 const PERMITS: u64 = 64;
 /// The pause after a failure doubles between these.
@@ -28,13 +26,12 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    pub(super) fn new(segment_bytes: u64, rate: RateLimit) -> Self {
+    /// It has `bytes`, unless two segments are larger.
+    pub(super) fn new(bytes: u64, segment_bytes: u64, rate: RateLimit) -> Self {
         Self {
             rate: Arc::new(rate),
             permits: Arc::new(Semaphore::new(PERMITS as usize)),
-            permit_bytes: BUDGET_BYTES
-                .max(segment_bytes.saturating_mul(2))
-                .div_ceil(PERMITS),
+            permit_bytes: bytes.max(segment_bytes.saturating_mul(2)).div_ceil(PERMITS),
         }
     }
 
@@ -159,6 +156,7 @@ mod tests {
     fn the_budget_limits_the_bytes_and_the_number_of_puts() {
         for (bytes, expected) in [(1, 64), (16 << 20, 8), (1 << 30, 2)] {
             let budget = Budget::new(
+                128 << 20,
                 bytes,
                 RateLimit::new(&Traffic::new(Default::default(), Instant::now()), 0),
             );
