@@ -143,6 +143,9 @@ pub struct Config {
     /// Allow an --address other than loopback although TLS or authentication is not enforced
     #[arg(long)]
     pub insecure: bool,
+    /// Reach buckets, issuers and the collector through the proxy in HTTPS_PROXY or HTTP_PROXY, except the hosts in NO_PROXY
+    #[arg(long)]
+    pub use_env_proxy: bool,
     /// Origins whose web pages may use the node, as scheme://host:port, separated by commas; omit ports 80 and 443
     #[arg(long, value_name = "ORIGIN", value_delimiter = ',')]
     pub allowed_origins: Vec<String>,
