@@ -10,6 +10,7 @@ use crate::append::trace;
 use crate::client::{Client, MESSAGE_BYTES_MAX, Repeat};
 use crate::error::Error;
 use crate::topics::wire_partition;
+use crate::trace::is_traced;
 use crate::transport::Channel;
 
 /// A record for a topic, which a handler of [`crate::Member::transform`] returns. For [`Client::transact`], it converts into an
@@ -29,7 +30,8 @@ pub(crate) struct Destination {
 }
 
 impl Output {
-    /// The key of the record chooses its partition. Within a trace, the record gets its `traceparent` here.
+    /// The key of the record chooses its partition. Within a trace, the record gets its `traceparent` here, and otherwise
+    /// from its input.
     pub fn new(topic: impl Into<String>, mut record: LogRecord) -> Self {
         let topic = topic.into();
         trace(&topic, &mut record);
@@ -81,7 +83,18 @@ impl Client {
     /// # Errors
     /// The broker's, whose metadata `item` names the cause; [`Error::Argument`] beyond 16 MiB; [`Error::Unsupported`]. After a
     /// [retryable](Error::retryable) error, the transaction may have committed.
-    pub async fn transact(&self, request: TransactRequest) -> Result<TransactResponse, Error> {
+    pub async fn transact(&self, mut request: TransactRequest) -> Result<TransactResponse, Error> {
+        for append in &mut request.appends {
+            // An `Output` has had its span.
+            for record in append.records.iter_mut().filter(|it| !is_traced(it)) {
+                trace(&append.topic, record);
+            }
+        }
+        self.commit(request).await
+    }
+
+    /// As [`Client::transact`], for records that must not join the current trace.
+    pub(crate) async fn commit(&self, request: TransactRequest) -> Result<TransactResponse, Error> {
         if request.encoded_len() > REQUEST_BYTES_MAX {
             let advice = "a transaction has at most 16 MiB: write less at a time";
             return Err(Error::Argument { advice });

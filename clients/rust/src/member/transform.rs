@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use super::{Job, JobContext, Member, RunningMember, Verdict};
 use crate::error::Error;
+use crate::trace::Inherited;
 use crate::transaction::Output;
 
 /// Pause after a call that has failed with all its retries.
@@ -38,7 +39,7 @@ impl Member {
         F: Future<Output = Result<Vec<Output>, Verdict>> + Send + 'static,
     {
         let mut closing = self.parts.add_member()?;
-        let handler = move |job, context| handler(job, context).map(Handled::of_transform);
+        let handler = move |job, context| Handled::of_transform(&mut handler, job, context);
         Box::pin(self.live(handler, shutdown, &mut closing)).await
     }
 
@@ -50,7 +51,7 @@ impl Member {
     where
         F: Future<Output = Result<Vec<Output>, Verdict>> + Send + 'static,
     {
-        self.spawn_task(move |job, context| handler(job, context).map(Handled::of_transform))
+        self.spawn_task(move |job, context| Handled::of_transform(&mut handler, job, context))
     }
 
     /// Starts the next transaction, if outputs wait and none is under way.
@@ -60,7 +61,7 @@ impl Member {
         };
         let client = self.link.client.clone();
         let call = async move {
-            let result = client.transact(request).await.map(drop);
+            let result = client.commit(request).await.map(drop);
             if matches!(&result, Err(error) if error.retryable() || error.is_refusal()) {
                 sleep(REPEAT_PAUSE).await;
             }
@@ -71,13 +72,27 @@ impl Member {
 }
 
 impl Handled {
-    fn of_transform(result: Result<Vec<Output>, Verdict>) -> Self {
-        match result {
-            Ok(outputs) => Handled::Outputs(outputs),
+    /// Runs the handler. Its outputs continue the trace of the job.
+    fn of_transform<F>(
+        handler: &mut dyn FnMut(Job, JobContext) -> F,
+        job: Job,
+        context: JobContext,
+    ) -> impl Future<Output = Self> + use<F>
+    where
+        F: Future<Output = Result<Vec<Output>, Verdict>>,
+    {
+        let trace = Inherited::of(&job);
+        handler(job, context).map(move |result| match result {
+            Ok(mut outputs) => {
+                for output in &mut outputs {
+                    trace.pass_to(&mut output.record);
+                }
+                Handled::Outputs(outputs)
+            }
             // A plain commit could pass earlier records whose outputs still wait.
             Err(Verdict::Ack) => Handled::Outputs(Vec::new()),
             Err(verdict) => Handled::Verdict(verdict),
-        }
+        })
     }
 }
 

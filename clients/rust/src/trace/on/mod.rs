@@ -10,20 +10,20 @@ use opentelemetry::trace::{
 };
 use opentelemetry::{Context, KeyValue, SpanId, TraceFlags, TraceId};
 
+use super::{TRACEPARENT, TRACESTATE, fields, header, is_traced};
 use crate::error::Error;
 use crate::member::{Job, Verdict};
 use crate::producer::{Delivery, RecordPosition};
 
 const TRACER: &str = "kelda-client";
-const TRACEPARENT: &str = "traceparent";
 const PARTITION: &str = "messaging.destination.partition.id";
 
 /// The span `send <topic>` of one record.
 pub(crate) struct Sending(BoxedSpan);
 
 impl Sending {
-    /// Starts the span, and returns the record with its `traceparent`. Nothing outside of a trace: that costs one look at a
-    /// thread-local value.
+    /// Starts the span, and returns the record with its `traceparent` and `tracestate`. Nothing outside of a trace: that costs one
+    /// look at a thread-local value.
     pub(crate) fn start(topic: &str, record: &LogRecord) -> Option<(Sending, LogRecord)> {
         if !Context::map_current(|context| context.span().span_context().is_valid()) {
             return None;
@@ -32,9 +32,13 @@ impl Sending {
             .with_kind(SpanKind::Producer)
             .start(&global::tracer(TRACER));
         let mut record = record.clone();
-        if header(&record).is_none() {
+        if !is_traced(&record) {
             let parent = format(span.span_context());
             record.headers.push(Header::new(TRACEPARENT, parent));
+            let state = span.span_context().trace_state().header();
+            if !state.is_empty() && header(&record, TRACESTATE).is_none() {
+                record.headers.push(Header::new(TRACESTATE, state));
+            }
         }
         Some((Sending(span), record))
     }
@@ -72,9 +76,7 @@ impl Processing {
     /// Starts the span: linked to the context of each record, and below that of a single one.
     pub(crate) fn start(group: &str, job: &Job) -> Processing {
         let records = job.records.iter();
-        let senders: Vec<_> = records
-            .filter_map(|it| parse(header(&it.record)?))
-            .collect();
+        let senders: Vec<_> = records.filter_map(|it| sender(&it.record)).collect();
         let parent = match senders.as_slice() {
             [only] if job.records.len() == 1 => {
                 Context::current().with_remote_span_context(only.clone())
@@ -126,37 +128,28 @@ fn builder(
         .with_attributes(attributes.into_iter().chain(more))
 }
 
-fn header(record: &LogRecord) -> Option<&[u8]> {
-    let header = record.headers.iter().find(|it| it.key == TRACEPARENT)?;
-    Some(&header.value)
-}
-
 fn format(context: &SpanContext) -> String {
     let (trace, span) = (context.trace_id(), context.span_id());
     format!("00-{trace}-{span}-{:02x}", context.trace_flags())
 }
 
-/// Reads a W3C `traceparent`. A malformed one counts as none.
-fn parse(header: &[u8]) -> Option<SpanContext> {
-    let mut fields = str::from_utf8(header).ok()?.split('-');
-    let is_hex = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-    let mut field = |length| {
-        let field = fields.next();
-        field.filter(|it| it.len() == length && it.bytes().all(is_hex))
-    };
-    let (version, trace, span, flags) = (field(2)?, field(32)?, field(16)?, field(2)?);
-    // Later versions may have more fields.
-    if version == "ff" || (version == "00" && fields.next().is_some()) {
-        return None;
-    }
-    let context = SpanContext::new(
+/// The context that a record has brought.
+fn sender(record: &LogRecord) -> Option<SpanContext> {
+    let parent = header(record, TRACEPARENT)?;
+    parse(parent, header(record, TRACESTATE).unwrap_or_default())
+}
+
+/// A malformed `tracestate` counts as an empty one.
+fn parse(parent: &[u8], state: &[u8]) -> Option<SpanContext> {
+    let [trace, span, flags] = fields(parent)?;
+    let state = str::from_utf8(state).ok().and_then(|it| it.parse().ok());
+    Some(SpanContext::new(
         TraceId::from_hex(trace).ok()?,
         SpanId::from_hex(span).ok()?,
         TraceFlags::new(u8::from_str_radix(flags, 16).ok()?),
         true,
-        TraceState::NONE,
-    );
-    context.is_valid().then_some(context)
+        state.unwrap_or(TraceState::NONE),
+    ))
 }
 
 #[cfg(test)]

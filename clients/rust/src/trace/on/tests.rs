@@ -22,7 +22,7 @@ impl SpanExporter for Ended {
 
 #[test]
 fn only_a_well_formed_traceparent_is_read() {
-    assert_eq!(format(&parse(PARENT.as_bytes()).unwrap()), PARENT);
+    assert_eq!(format(&parse(PARENT.as_bytes(), b"").unwrap()), PARENT);
     for bad in [
         PARENT.to_uppercase(),
         PARENT.replacen("00", "ff", 1),
@@ -30,7 +30,7 @@ fn only_a_well_formed_traceparent_is_read() {
         format!("{PARENT}-00"),
         PARENT[1..].to_owned(),
     ] {
-        assert_eq!(parse(bad.as_bytes()), None, "{bad}");
+        assert_eq!(parse(bad.as_bytes(), b""), None, "{bad}");
     }
 }
 
@@ -41,7 +41,7 @@ async fn a_trace_goes_from_the_sender_through_the_record_to_the_handler() {
     global::set_tracer_provider(provider.build());
     assert!(Sending::start("orders", &LogRecord::default()).is_none());
 
-    let parent = parse(PARENT.as_bytes()).unwrap();
+    let parent = parse(PARENT.as_bytes(), b"vendor=1").unwrap();
     let current = Context::new().with_remote_span_context(parent.clone());
     let current = current.attach();
     let (sending, record) = Sending::start("orders", &LogRecord::default()).unwrap();
@@ -61,6 +61,7 @@ async fn a_trace_goes_from_the_sender_through_the_record_to_the_handler() {
     assert_eq!(send.parent_span_id, parent.span_id());
     assert_eq!(process.parent_span_id, send.span_context.span_id());
     assert_eq!(process.span_context.trace_id(), parent.trace_id());
+    assert_eq!(process.span_context.trace_state().header(), "vendor=1");
     let in_handler = process.span_context.span_id().to_string();
     assert_eq!(verdict, Verdict::nack(&in_handler));
     assert_eq!(process.status, Status::error(in_handler));
