@@ -3,10 +3,13 @@
 use std::{io::ErrorKind, net::TcpStream};
 
 use futures::TryStreamExt as _;
-use kelda_client::{Client, Error, ProducerOptions, RecordValue as _, TestBroker};
-use kelda_proto::v1::{ConsumeRequest, LogRecord};
+use kelda_client::{
+    Client, Error, MemberOptions, Notice, ProducerOptions, RecordValue as _, TestBroker, Verdict,
+};
+use kelda_proto::v1::{ConsumeRequest, GroupMode, GroupTopics, LogRecord, SubscribeHello};
+use tokio::{sync::mpsc, time::timeout};
 
-use crate::support::{KELDA, eventually, run};
+use crate::support::{KELDA, PATIENCE, eventually, run};
 
 #[tokio::test]
 async fn values_pass_through_a_throw_away_broker() {
@@ -45,6 +48,44 @@ async fn values_pass_through_a_throw_away_broker() {
     }
     drop(broker);
     eventually("its end", || TcpStream::connect(&address).is_err());
+}
+
+#[tokio::test]
+async fn a_member_names_the_missing_topics_of_its_hello_or_of_its_consumer_group() {
+    let broker = TestBroker::start_binary(KELDA).unwrap();
+    assert_eq!(
+        run(broker.address(), &["topic", "create", "orders"], b"").code,
+        0
+    );
+    let client = Client::connect(broker.options()).await.unwrap();
+    let join = |topics| {
+        let hello = SubscribeHello {
+            group: "billing".to_owned(),
+            mode: GroupMode::Queue.into(),
+            topics,
+            ..Default::default()
+        };
+        let (sender, notices) = mpsc::channel(16);
+        let member = client.member(hello, MemberOptions::default());
+        let member = member.on_notice(move |it| drop(sender.try_send(it)));
+        (member.spawn(|_, _| async { Verdict::Ack }), notices)
+    };
+    let next = async |notices: &mut mpsc::Receiver<Notice>| {
+        timeout(PATIENCE, notices.recv()).await.unwrap().unwrap()
+    };
+    let (_naming, mut own) = join(Some(GroupTopics {
+        names: vec!["orders".to_owned(), "ordrs".to_owned()],
+        prefix: "evnts.".to_owned(),
+    }));
+    assert!(matches!(next(&mut own).await, Notice::Joined { .. }));
+    let (_following, mut declared) = join(None);
+    assert!(matches!(next(&mut declared).await, Notice::Joined { .. }));
+    for notices in [&mut own, &mut declared] {
+        for name in ["the topic ordrs,", "start with evnts.,"] {
+            let notice = next(notices).await.to_string();
+            assert!(notice.contains(name), "{notice}");
+        }
+    }
 }
 
 #[test]

@@ -118,6 +118,16 @@ pub enum Notice {
         /// Why.
         error: Error,
     },
+    /// The member waits for a topic that does not exist. It comes 5 seconds after the join, and then every 5 minutes.
+    MissingTopic {
+        /// Its name.
+        topic: String,
+    },
+    /// The same for a prefix that matches no topic which the caller may see.
+    UnmatchedPrefix {
+        /// The prefix.
+        prefix: String,
+    },
 }
 
 impl Job {
@@ -211,6 +221,14 @@ impl fmt::Display for Notice {
             } => write!(
                 f,
                 "the outputs of offset {offset} in partition {partition} of {topic} were refused: {error}"
+            ),
+            Notice::MissingTopic { topic } => write!(
+                f,
+                "the member waits for the topic {topic}, which does not exist: check the name, or create the topic"
+            ),
+            Notice::UnmatchedPrefix { prefix } => write!(
+                f,
+                "the member waits for topics that start with {prefix}, but sees none: check the prefix and the grants, or create a topic"
             ),
             Notice::Ended(error) => write!(f, "the member has ended: {error}"),
         }

@@ -45,6 +45,10 @@ fn logger(group: String) -> impl FnMut(Notice) + Send {
         let (reason, stall) = match &notice {
             // It comes only once, so no limit may drop it.
             Notice::Overridden { .. } => return log::warn(&notice.to_string()),
+            // These come seldom, and each names another mistake.
+            Notice::MissingTopic { .. } | Notice::UnmatchedPrefix { .. } => {
+                return log::warn(&format!("consumer group {group}: {notice}"));
+            }
             // The link logs an outage while it lasts, and its end.
             Notice::Joined { .. } | Notice::Disconnected(_) => return,
             Notice::Throttled(throttle) => (throttle.reason, throttle.stall),

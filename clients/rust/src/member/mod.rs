@@ -7,6 +7,7 @@ mod context;
 mod job;
 mod link;
 mod listeners;
+mod missing;
 mod run;
 mod session;
 mod spawn;

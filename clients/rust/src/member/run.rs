@@ -3,14 +3,14 @@
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 
-use futures::FutureExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use kelda_proto::v1::ErrorReason;
 use tokio::sync::watch;
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
 use super::session::Ticket;
-use super::{Handled, Job, JobContext, Member, Notice, Verdict};
+use super::{Handled, Job, JobContext, Member, Notice, Verdict, missing};
 use crate::error::Error;
 use crate::trace::Processing;
 
@@ -60,6 +60,7 @@ impl Member {
         F: Future<Output = Handled> + Send + 'static,
     {
         let mut shutdown = pin!(shutdown.fuse());
+        let mut missing = missing::notices(&self.link.client, &self.session.hello());
         loop {
             self.advance(&mut handler);
             if self.session.is_idle() {
@@ -70,6 +71,7 @@ impl Member {
                 }
                 self.link.wind_down();
             }
+            let is_open = self.link.is_open();
             let heard = tokio::select! {
                 biased;
                 // It is pinned outside of the loop.
@@ -90,6 +92,11 @@ impl Member {
                 }
                 // The link keeps an opening stream and a partial message.
                 heard = self.link.next(self.session.wake_at()) => heard,
+                // The stream keeps its timer and its calls.
+                Some(notice) = missing.next(), if is_open => {
+                    (self.listeners.notice)(notice);
+                    continue;
+                }
             };
             match heard {
                 Ok(Some(event)) => self.session.take(event, Instant::now())?,
