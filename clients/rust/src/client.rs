@@ -13,7 +13,7 @@ use kelda_proto::v1::produce_service_client::ProduceServiceClient;
 use kelda_proto::v1::stats_service_client::StatsServiceClient;
 use kelda_proto::v1::table_service_client::TableServiceClient;
 use kelda_proto::v1::topic_service_client::TopicServiceClient;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tonic::{Code, Request, Response, Status};
 
 use crate::close::Parts;
@@ -27,7 +27,7 @@ use crate::text;
 use crate::tls::Tls;
 use crate::token::Token;
 use crate::topics::Topics;
-use crate::transport::Channel;
+use crate::transport::{Channel, EXTENSION_MAX, is_soft, soft_timeout};
 use crate::wait::Wait;
 
 /// Largest message either way: the largest request, and room for what is around its records.
@@ -62,14 +62,15 @@ pub struct Options {
     /// How long one attempt to connect may take; with several servers, 8 seconds at most.
     pub connect_timeout: Duration,
     /// How long to wait for the answer to one attempt of a call. A connection that goes silent meanwhile is given up
-    /// after `keepalive_timeout`, whatever this says.
+    /// after `keepalive_timeout`, whatever this says. The wait goes on while a slow link is busy.
     pub request_timeout: Duration,
-    /// How long a server may take to answer a ping, which it gets after a second of silence while an answer is awaited.
-    /// Too short a time drops the connections to a busy server.
+    /// How long a server may stay silent after a ping, which it gets after a second of silence while an answer is awaited. Any byte
+    /// counts, and a far server gets a few round trips more. Too short a time drops the connections to a busy server.
     pub keepalive_timeout: Duration,
     /// How long all attempts of a call or of [`Client::connect`] may take together, and the pauses between them. A producer
     /// goes by its delivery timeout instead, and for a consumer it is how long it may get nowhere. A member uses it for its first join,
-    /// and for its last verdicts when it shuts down. The default is [`Options::CALL_TIMEOUT_AUTO`].
+    /// and for its last verdicts when it shuts down. The default is [`Options::CALL_TIMEOUT_AUTO`]. For a call, it is a fixed
+    /// deadline unless it is that or another [`soft_timeout`].
     pub call_timeout: Duration,
     /// Connections to each server in use, taken in turn. More than one helps only when a single connection's task
     /// is busy all the time. The client adds connections if it has more streams than these can carry.
@@ -79,10 +80,10 @@ pub struct Options {
 }
 
 impl Options {
-    /// As `call_timeout`: a minute. But once a following consumer or a watch has opened, it outlasts every outage, unless
-    /// [`Retry::attempts`] is set.
+    /// As `call_timeout`: a minute, and longer while a slow link is busy. But once a following consumer or a watch has opened, it
+    /// outlasts every outage, unless [`Retry::attempts`] is set.
     // The struct can gain no field, so a time that nobody sets stands for it.
-    pub const CALL_TIMEOUT_AUTO: Duration = Duration::new(60, 1);
+    pub const CALL_TIMEOUT_AUTO: Duration = soft_timeout(60);
 
     /// Whether the user has bounded how long a program waits.
     pub(crate) fn has_time_limit(&self) -> bool {
@@ -264,10 +265,14 @@ impl Client {
         error
     }
 
-    /// A request with the deadline of an attempt, for the broker to know.
+    /// A request with the latest deadline that a slow link can give its attempt. The client cancels the attempt when it gives up sooner.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        request.set_timeout(self.options.request_timeout + DEADLINE_GRACE);
+        let extended = match self.options.call_timeout {
+            soft if is_soft(soft) => EXTENSION_MAX,
+            fixed => fixed.min(EXTENSION_MAX),
+        };
+        request.set_timeout(self.options.request_timeout.max(extended) + DEADLINE_GRACE);
         request
     }
 
@@ -287,7 +292,7 @@ impl Client {
         Answer: Future<Output = Result<Response<T>, Status>>,
     {
         let limit = self.options.call_timeout;
-        let deadline = Instant::now() + limit;
+        let mut deadline = Instant::now() + limit;
         let mut backoff = Backoff::new(self.options.retry);
         let mut unsure = false;
         let mut said = None;
@@ -296,10 +301,13 @@ impl Client {
         let mut pool = self.pool();
         loop {
             let credentials = self.credentials_version();
-            let error = match self
-                .within_timeout(&pool, attempt(pool.channel()), deadline)
-                .await
-            {
+            let (channel, began_at) = (pool.channel(), Instant::now());
+            let answer = tokio::select! {
+                biased;
+                answer = attempt(channel.clone()) => answer.map(Response::into_inner).map_err(Error::from),
+                error = self.give_up(&pool, &channel, deadline) => Err(error),
+            };
+            let error = match answer {
                 Ok(answer) => {
                     if let Some(wait) = &mut wait {
                         wait.end();
@@ -311,6 +319,10 @@ impl Client {
                 }
                 Err(error) => self.renew(error, credentials),
             };
+            // A transfer that has used the time up must not cost the call its retries. An attempt that has timed out has had them.
+            if is_soft(limit) && channel.is_congested() && !matches!(error, Error::Timeout { .. }) {
+                deadline += began_at.elapsed();
+            }
             let pause = backoff.next_attempt(error.retry_after());
             let helps = error.retryable() && (repeat == Repeat::Always || !error.indefinite());
             let pause = pause.filter(|pause| helps && Instant::now() + *pause < deadline);
@@ -356,7 +368,7 @@ impl Client {
         }
     }
 
-    /// Opens a stream within `time`, on other connections than those of generation `failed`. Also returns the generation
+    /// Opens a stream within `time`, or later on a slow link, on other connections than those of generation `failed`. Also returns the generation
     /// of those it used.
     pub(crate) async fn open<T, Opening>(
         &self,
@@ -368,45 +380,45 @@ impl Client {
         Opening: Future<Output = Result<T, Error>>,
     {
         let after = self.options.request_timeout.min(time);
-        let mut generation = failed.unwrap_or_default();
-        let opening = async {
-            let pool = match failed {
-                Some(failed) => self.replace(failed).await?,
-                None => self.pool(),
-            };
-            generation = pool.generation;
-            tokio::select! {
-                opened = open(pool.stream_channel()) => opened,
-                error = self.outdone(&pool) => Err(error),
-            }
+        let end = Instant::now() + after;
+        let pool = match failed {
+            Some(failed) => match timeout_at(end, self.replace(failed)).await {
+                Ok(Ok(pool)) => pool,
+                Ok(Err(error)) => return (failed, Err(error)),
+                Err(_) => return (failed, Err(Error::Timeout { after })),
+            },
+            None => self.pool(),
         };
-        let opened = timeout(after, opening).await;
-        (generation, opened.unwrap_or(Err(Error::Timeout { after })))
-    }
-
-    async fn within_timeout<T>(
-        &self,
-        pool: &Pool,
-        answer: impl Future<Output = Result<Response<T>, Status>>,
-        deadline: Instant,
-    ) -> Result<T, Error> {
-        tokio::select! {
+        let channel = pool.stream_channel();
+        let silence = async {
+            sleep_until(end).await;
+            channel.extension(after).await
+        };
+        let opened = tokio::select! {
             biased;
-            answer = answer => Ok(answer?.into_inner()),
-            error = self.give_up(pool, deadline) => Err(error),
-        }
+            opened = open(Arc::clone(&channel)) => opened,
+            error = self.outdone(&pool) => Err(error),
+            error = silence => Err(error),
+        };
+        (pool.generation, opened)
     }
 
     /// Waits until an attempt should end without its answer.
-    async fn give_up(&self, pool: &Pool, deadline: Instant) -> Error {
-        let after = self.options.request_timeout;
-        match timeout_at(deadline, timeout(after, self.outdone(pool))).await {
-            Ok(Ok(error)) => error,
-            Ok(Err(_)) => Error::Timeout { after },
-            Err(_) => Error::Timeout {
-                after: self.options.call_timeout,
-            },
+    async fn give_up(&self, pool: &Pool, channel: &Channel, deadline: Instant) -> Error {
+        let (after, limit) = (self.options.request_timeout, self.options.call_timeout);
+        let late = async {
+            let left = deadline.saturating_duration_since(Instant::now());
+            if let Ok(error) = timeout(after.min(left), self.outdone(pool)).await {
+                return error;
+            }
+            let after = if left <= after { limit } else { after };
+            channel.extension(after).await
+        };
+        if is_soft(limit) {
+            return late.await;
         }
+        let ended = timeout_at(deadline, late).await;
+        ended.unwrap_or(Error::Timeout { after: limit })
     }
 }
 

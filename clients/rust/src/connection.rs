@@ -56,6 +56,10 @@ impl Pool {
         self.channels()[0].has_failed()
     }
 
+    fn has_moved_within(&self, time: Duration) -> bool {
+        self.channels().iter().any(|it| it.has_moved_within(time))
+    }
+
     fn channels(&self) -> MutexGuard<'_, Vec<Arc<Channel>>> {
         self.channels.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -137,9 +141,14 @@ impl Connections {
 
     /// Whether the server of `pool` does not say that it can serve, while another one does. That one is in use then.
     pub(crate) async fn is_outdone(&self, pool: &Pool) -> bool {
-        let is_alone = self.servers.routes.len() < 2;
-        if is_alone || matches!(choice::is_ready(pool.channel(), ANSWER_MAX).await, Ok(true)) {
+        if self.servers.routes.len() < 2 {
             return false;
+        }
+        match choice::is_ready(pool.channel(), ANSWER_MAX).await {
+            Ok(true) => return false,
+            // The answer waits behind other bytes, as it would at any other server.
+            Err(Error::Timeout { .. }) if pool.has_moved_within(ANSWER_MAX) => return false,
+            _ => {}
         }
         let _replacing = self.replacing.lock().await;
         let current = self.without(pool.generation);

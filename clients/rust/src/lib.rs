@@ -65,6 +65,7 @@ mod log;
 mod member;
 mod mode;
 mod overrides;
+mod pace;
 #[cfg(feature = "tls")]
 mod pem;
 #[cfg(feature = "tls")]
@@ -105,6 +106,9 @@ pub use member::{
     Job, JobContext, JobRecord, Member, MemberOptions, Notice, RunningMember, StopReason, Verdict,
 };
 pub use mode::parse_mode;
+// For `kelda backup`; it may change.
+#[doc(hidden)]
+pub use pace::Pace;
 pub use position::{Checkpoint, Position};
 pub use producer::{Delivery, Producer, ProducerOptions, ProducerService, RecordPosition, Summary};
 pub use reader::{Gap, Reader, Record};
@@ -117,5 +121,5 @@ pub use token::Token;
 pub use tonic::Code;
 pub use topics::Topics;
 pub use transaction::Output;
-pub use transport::Channel;
+pub use transport::{Channel, soft_timeout};
 pub use value::RecordValue;

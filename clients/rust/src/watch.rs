@@ -8,7 +8,6 @@ use kelda_proto::ERROR_DOMAIN;
 use kelda_proto::v1::watch_cluster_response::Event;
 use kelda_proto::v1::{ClusterUpdate, WatchClusterRequest, WatchClusterResponse};
 use prost::Message as _;
-use tokio::time::timeout;
 use tonic::codec::{DecodeBuf, Decoder, EncodeBody, EncodeBuf, Encoder};
 use tonic::{Status, Streaming};
 use tonic_types::{ErrorDetails, StatusExt as _};
@@ -72,15 +71,13 @@ impl Watch {
             if let Some(message) = self.known.ready.pop_front() {
                 return Ok(message);
             }
-            let error = match timeout(SILENCE_MAX, opened.0.message()).await {
-                Ok(Ok(Some(message))) => {
+            let error = match opened.1.receive(&mut opened.0, SILENCE_MAX).await {
+                Ok(message) => {
                     self.patience.progressed();
                     self.known.take(message);
                     continue;
                 }
-                Ok(Ok(None)) => Error::ended(),
-                Ok(Err(status)) => status.into(),
-                Err(_) => Error::Timeout { after: SILENCE_MAX },
+                Err(error) => error,
             };
             self.known.parts.clear();
             *opened = self.open(Some(error)).await?;

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use kelda_proto::v1::consume_response::Event;
 use kelda_proto::v1::{ConsumeRequest, ConsumeResponse, ConsumeStarted};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until};
 use tonic::Streaming;
 
 use crate::client::consume_service;
@@ -23,7 +24,9 @@ pub(super) struct Messages {
     silence_max: Duration,
     /// Set by the first wait for the next message.
     silent_at: Option<Instant>,
-    _channel: Arc<Channel>,
+    /// Set once that time has passed.
+    extension: Option<BoxFuture<'static, Error>>,
+    channel: Arc<Channel>,
 }
 
 impl Messages {
@@ -53,7 +56,8 @@ impl Messages {
             incoming,
             silence_max: interval * SILENT_INTERVALS_MAX,
             silent_at: None,
-            _channel: channel,
+            extension: None,
+            channel,
         };
         Ok((Box::new(messages), started))
     }
@@ -62,9 +66,17 @@ impl Messages {
     pub(super) async fn next(&mut self) -> Result<ConsumeResponse, Error> {
         let after = self.silence_max;
         let silent_at = *self.silent_at.get_or_insert_with(|| Instant::now() + after);
-        let heard = timeout_at(silent_at, self.incoming.message()).await;
-        self.silent_at = None;
-        let message = heard.map_err(|_| Error::Timeout { after })??;
-        message.ok_or_else(Error::ended)
+        let silence = async {
+            sleep_until(silent_at).await;
+            let extension = || self.channel.extension(after);
+            self.extension.get_or_insert_with(extension).await
+        };
+        let heard = tokio::select! {
+            biased;
+            message = self.incoming.message() => message.map_err(Error::from),
+            error = silence => Err(error),
+        };
+        (self.silent_at, self.extension) = (None, None);
+        heard?.ok_or_else(Error::ended)
     }
 }

@@ -13,6 +13,7 @@ use prost::Message as _;
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
+use crate::transport::proxy;
 pub(crate) use table::{NEW_TABLE_SETTINGS, TABLE_SETTINGS};
 pub use violation::Violation;
 
@@ -416,7 +417,7 @@ pub(crate) fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     }
     match cause.downcast_ref::<Status>() {
         Some(status) => status.message().to_owned(),
-        None => cause.to_string(),
+        None => proxy::explain(cause).map_or_else(|| cause.to_string(), str::to_owned),
     }
 }
 

@@ -8,7 +8,6 @@ use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use kelda_proto::v1::watch_keys_request::Keys;
 use kelda_proto::v1::{WatchKeysRequest, WatchKeysResponse};
-use tokio::time::timeout;
 use tonic::Streaming;
 
 use super::{Entry, Kv, copy};
@@ -105,7 +104,7 @@ impl Watch {
             if let Some(event) = self.ready.pop_front() {
                 return Ok(event);
             }
-            match receive(&mut opened.0).await {
+            match opened.1.receive(&mut opened.0, SILENCE_MAX).await {
                 Ok(message) => {
                     self.patience.progressed();
                     self.take(message)?;
@@ -147,7 +146,7 @@ impl Watch {
             let open = |channel: Arc<Channel>| async move {
                 let mut service = table_service(Channel::clone(&channel));
                 let mut stream = service.watch_keys(request).await?.into_inner();
-                let first = receive(&mut stream).await?;
+                let first = channel.receive(&mut stream, SILENCE_MAX).await?;
                 Ok::<_, Error>((first, (stream, channel)))
             };
             let opening = self.client.open(failed, self.patience.time_left(), open);
@@ -163,10 +162,4 @@ impl Watch {
             }
         }
     }
-}
-
-async fn receive(stream: &mut Streaming<WatchKeysResponse>) -> Result<WatchKeysResponse, Error> {
-    let heard = timeout(SILENCE_MAX, stream.message()).await;
-    let message = heard.map_err(|_| Error::Timeout { after: SILENCE_MAX })??;
-    message.ok_or_else(Error::ended)
 }

@@ -10,7 +10,7 @@ use kelda_proto::v1::{
     MemberHeartbeat, SubscribeHello, SubscribeRequest, SubscribeResponse, SubscribeWelcome,
 };
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
@@ -61,10 +61,14 @@ struct Stream {
     heartbeat_interval: Duration,
     silence_max: Duration,
     send_at: Instant,
+    /// From then on, no job starts, and only a slow link keeps the stream.
     silent_at: Instant,
+    extension: Option<BoxFuture<'static, Error>>,
+    /// Until when this process has run without a pause since the last message.
+    awake_at: Instant,
     /// How long its node has asked to be left alone.
     drain: Duration,
-    _channel: Arc<Channel>,
+    channel: Arc<Channel>,
 }
 
 impl Link {
@@ -98,6 +102,9 @@ impl Link {
         let State::Open(stream) = &mut self.state else {
             return;
         };
+        if !stream.was_frozen(now) {
+            stream.awake_at = now;
+        }
         while let Ok(room) = stream.outgoing.try_reserve() {
             let heartbeat = Message::Heartbeat(MemberHeartbeat {});
             let message = next().or((stream.send_at <= now).then_some(heartbeat));
@@ -268,29 +275,43 @@ impl Stream {
             silence_max,
             send_at: now,
             silent_at: now + silence_max,
+            extension: None,
+            awake_at: now,
             drain: Duration::ZERO,
-            _channel: channel,
+            channel,
         };
         Ok((Box::new(stream), welcome))
     }
 
     async fn next(&mut self, wake_at: Option<Instant>) -> Result<Option<Event>, Error> {
-        let due = self.send_at.min(self.silent_at);
-        let due = wake_at.map_or(due, |at| at.min(due));
-        let heard = timeout_at(due, self.incoming.message()).await;
-        let heard = heard.ok().transpose()?;
-        let now = Instant::now();
-        // Also with a message: if this process was frozen, the message is stale.
-        if now >= self.silent_at {
-            return Err(Error::Timeout {
-                after: self.silence_max,
-            });
-        }
-        let Some(message) = heard else {
-            return Ok(None);
+        let after = self.silence_max;
+        let due = wake_at.map_or(self.send_at, |at| at.min(self.send_at));
+        let pause = async {
+            sleep_until(due.min(self.silent_at)).await;
+            if due < self.silent_at {
+                return None;
+            }
+            let extension = || self.channel.extension(after);
+            let extension = self.extension.get_or_insert_with(extension);
+            timeout_at(due, extension).await.ok()
         };
-        self.silent_at = now + self.silence_max;
+        let message = tokio::select! {
+            biased;
+            message = self.incoming.message() => message?,
+            silence = pause => return silence.map_or(Ok(None), Err),
+        };
+        let now = Instant::now();
+        // The broker has missed our heartbeats, so the message is stale.
+        if now >= self.silent_at && self.was_frozen(now) {
+            return Err(Error::Timeout { after });
+        }
+        (self.silent_at, self.extension, self.awake_at) = (now + after, None, now);
         Ok(message.ok_or_else(Error::ended)?.event)
+    }
+
+    /// A member that runs wakes for each of its heartbeats.
+    fn was_frozen(&self, now: Instant) -> bool {
+        now > self.awake_at + 2 * self.heartbeat_interval
     }
 }
 

@@ -2,13 +2,14 @@
 //! looks for a leader.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
+use super::stream::Stream;
 use crate::client::Client;
-use crate::connection::Pool;
 use crate::error::Error;
 
 /// What is found out about a server while it owes an ack.
@@ -20,17 +21,32 @@ pub(super) struct Doubt {
 }
 
 impl Doubt {
-    /// Takes note of since when it owes acks and is silent.
-    pub(super) fn note(&mut self, since: Option<Instant>, client: &Client, pool: &Arc<Pool>) {
+    /// Takes note of since when it owes acks and is silent. It may be so for `time`.
+    pub(super) fn note(
+        &mut self,
+        since: Option<Instant>,
+        time: Duration,
+        client: &Client,
+        stream: &Stream,
+    ) {
         if self.since == since {
             return;
         }
         self.since = since;
-        let (client, pool) = (client.clone(), Arc::clone(pool));
-        self.check = since.map(|_| async move { client.outdone(&pool).await }.boxed());
+        self.check = since.map(|since| {
+            let (client, pool) = (client.clone(), Arc::clone(&stream.pool));
+            let channel = Arc::clone(&stream.channel);
+            async move {
+                match timeout_at(since + time, client.outdone(&pool)).await {
+                    Ok(error) => error,
+                    Err(_) => channel.extension(time).await,
+                }
+            }
+            .boxed()
+        });
     }
 
-    /// Waits until it turns out that the server cannot serve while another one can. Safe to cancel: the check goes on.
+    /// Waits until the server has been silent for too long, or cannot serve while another one can. Safe to cancel: the check goes on.
     pub(super) async fn confirmed(&mut self) -> Error {
         match &mut self.check {
             Some(check) => check.await,

@@ -16,6 +16,7 @@ mod service;
 mod shared;
 mod stream;
 mod target;
+mod window;
 mod wire;
 
 use std::sync::Arc;

@@ -5,6 +5,8 @@ use std::time::Duration;
 use kelda_proto::limits::STREAM_WINDOW;
 use kelda_proto::v1::{Acks, Compression};
 
+use crate::transport::soft_timeout;
+
 /// So many full batches keep a stream busy.
 const IN_FLIGHT_DEFAULT: usize = 8;
 /// Far beyond the window of any broker.
@@ -30,8 +32,8 @@ pub struct ProducerOptions {
     pub in_flight: usize,
     /// Most bytes that the producer holds; then a send waits. None: twice those of `in_flight` full batches.
     pub buffer_bytes: Option<usize>,
-    /// How long a stream may be silent while it owes acks or its welcome, before it is given up for a new one. A slow link
-    /// must carry one batch in this time. At most [`crate::Options::request_timeout`].
+    /// How long a stream may be silent while it owes acks or its welcome, before it is given up for a new one. The wait goes
+    /// on while a slow link is busy. At most [`crate::Options::request_timeout`].
     pub ack_timeout: Duration,
     /// Session id; None: a random one. A producer takes over from one of the same id that started at least a second
     /// earlier, which then fails. Without meaning for `Acks::None`, which has no session: there a repeat after a
@@ -39,7 +41,8 @@ pub struct ProducerOptions {
     pub session: Option<String>,
     /// How long a record may be on its way, repeats included, before it counts as failed. At most 12 hours.
     /// It begins anew whenever the broker says that a quota slows the producer. A record fails at once if the broker
-    /// asks for a pause that ends later.
+    /// asks for a pause that ends later. The default is a [`soft_timeout`] of 2 minutes, which also begins anew while a slow link
+    /// carries the records before it.
     pub delivery_timeout: Duration,
     /// Id that the topic must have. None: whichever topic has the name. A record that was taken for a deleted topic never
     /// goes to a new one.
@@ -88,7 +91,7 @@ impl Default for ProducerOptions {
             buffer_bytes: None,
             ack_timeout: Duration::from_secs(10),
             session: None,
-            delivery_timeout: Duration::from_secs(120),
+            delivery_timeout: soft_timeout(120),
             topic_id: None,
         }
     }

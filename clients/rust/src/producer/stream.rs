@@ -85,7 +85,7 @@ pub(super) struct Stream {
     pub(super) pool: Arc<Pool>,
     /// The credentials that it was opened with.
     pub(super) credentials: CredentialsVersion,
-    _channel: Arc<Channel>,
+    pub(super) channel: Arc<Channel>,
 }
 
 impl Stream {
@@ -124,11 +124,11 @@ impl Stream {
             tokio::select! {
                 welcomed = welcomed => welcomed,
                 error = client.outdone(&pool) => Err(error),
+                error = channel.silence(after) => Err(error),
             }
         };
-        let (answers, first) = tokio::time::timeout(after, opening)
+        let (answers, first) = opening
             .await
-            .map_err(|_| Error::Timeout { after })?
             .map_err(|error| client.renew(error, credentials))?;
         let welcome = welcome(first)?;
         let stream = Stream {
@@ -139,7 +139,7 @@ impl Stream {
             topic_id: welcome.topic_id,
             pool,
             credentials,
-            _channel: channel,
+            channel,
         };
         Ok((stream, welcome))
     }

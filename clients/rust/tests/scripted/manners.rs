@@ -207,3 +207,26 @@ async fn debug_output_has_no_token() {
     );
     assert!(!shown.contains("hush"), "{shown}");
 }
+
+#[tokio::test]
+async fn the_bytes_of_other_calls_do_not_keep_a_silent_stream_on_a_quick_link() {
+    let shared = Shared::new(1);
+    shared.lock().faults = [Fault::Silence].into();
+    let node = Node::start(&shared);
+    let client = client(&[&node]).await;
+    let options = ProducerOptions {
+        ack_timeout: Duration::from_millis(200),
+        ..ProducerOptions::default()
+    };
+    let producer = client.producer(TOPIC, options).await.unwrap();
+    let delivery = producer.send(record(0)).await.unwrap();
+    let chatter = async {
+        loop {
+            client.topics().list("").await.unwrap();
+        }
+    };
+    tokio::select! {
+        delivered = before_any_timeout(delivery) => assert!(delivered.is_ok()),
+        () = chatter => {}
+    }
+}

@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use kelda_proto::v1::{Credit, GroupMode};
+use tokio::time::Instant;
 
 use super::backlog::Backlog;
 use crate::member::MemberOptions;
+use crate::pace::Pace;
 
 /// A partition has no other reader, so reading ahead takes nothing from anybody. It is for each handler, since the broker
 /// sends at least half as many of one partition before it turns to the next.
@@ -29,6 +31,10 @@ pub(super) struct Credits {
     concurrency: usize,
     /// Moving average of the time that a handler takes for a record.
     record_time: Option<Duration>,
+    /// Bounds the open bytes. On a slow link, leases would otherwise run out on the way, and confirms wait for minutes.
+    pace: Pace,
+    /// When the last records came.
+    spent_at: Option<Instant>,
 }
 
 impl Credits {
@@ -51,6 +57,8 @@ impl Credits {
             is_adaptive: options.prefetch_records.is_none() && mode != GroupMode::Log,
             concurrency: options.concurrency,
             record_time: None,
+            pace: Pace::default(),
+            spent_at: None,
         }
     }
 
@@ -87,7 +95,11 @@ impl Credits {
         if self.is_adaptive { beyond } else { 0 }
     }
 
-    pub(super) fn spend(&mut self, used: Credit) {
+    pub(super) fn spend(&mut self, used: Credit, now: Instant) {
+        if let Some(at) = self.spent_at.replace(now) {
+            let bytes = usize::try_from(used.bytes).unwrap_or_default();
+            self.pace.grow(bytes, now - at);
+        }
         self.open.records = self.open.records.saturating_sub(used.records.max(0));
         self.open.bytes = self.open.bytes.saturating_sub(used.bytes.max(0));
     }
@@ -97,7 +109,8 @@ impl Credits {
         let wanted = bounded(records_left.saturating_sub(backlog.waiting_records()));
         let held_max = self.window.records + self.prefetch_records;
         let free_records = wanted.min(held_max - bounded(backlog.records()));
-        let free_bytes = self.window.bytes - bounded(backlog.bytes());
+        let open_bytes_max = self.window.bytes.min(bounded(self.pace.bytes()));
+        let free_bytes = open_bytes_max.min(self.window.bytes - bounded(backlog.bytes()));
         if free_records <= 0 || free_bytes <= 0 {
             return None;
         }
@@ -106,7 +119,7 @@ impl Credits {
         let is_starved =
             backlog.waiting_records() == 0 && self.open.records.min(self.open.bytes) <= 0;
         // While records wait, grants are large, so that the broker reads many at once.
-        if !is_starved && records <= self.prefetch_records / 2 && bytes <= self.window.bytes / 2 {
+        if !is_starved && records <= self.prefetch_records / 2 && bytes <= open_bytes_max / 2 {
             return None;
         }
         Some(Credit { records, bytes })

@@ -353,7 +353,7 @@ impl Session {
                 detail: "an offset or a partition is out of range",
             });
         }
-        self.credits.spend(message.credit.unwrap_or_default());
+        self.credits.spend(message.credit.unwrap_or_default(), now);
         if self.hello.mode() == GroupMode::Log {
             self.partitions.admit(&mut message);
         } else {

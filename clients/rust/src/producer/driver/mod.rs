@@ -1,6 +1,7 @@
 //! The task behind a producer: owns outbox and stream, sends what is due, takes acks, and opens a new stream when
 //! the old one breaks.
 
+mod pacing;
 mod refusal;
 mod reopen;
 mod results;
@@ -20,6 +21,7 @@ use super::doubt::Doubt;
 use super::outbox::Outbox;
 use super::stream::{Answer, Stream};
 use super::target::Target;
+use super::window::Window;
 use super::wire::{pack, position, remove_invalid};
 use super::{ProducerOptions, Shared};
 use crate::client::{Client, FOREVER};
@@ -55,6 +57,7 @@ pub(super) struct Driver {
     /// Records that are taken go to no other topic of the same name.
     topic_id: u64,
     outbox: Outbox,
+    window: Window,
     backoff: Backoff,
     /// Connections of the last stream, and whether they failed.
     pool: Arc<Pool>,
@@ -84,6 +87,7 @@ impl Driver {
             session_id: stream.session.id.clone(),
             topic_id: stream.topic_id,
             outbox: Outbox::new(stream.session.epoch),
+            window: Window::default(),
             backoff: Backoff::new(client.options().retry),
             pool: Arc::clone(&stream.pool),
             pool_failed: false,
@@ -121,10 +125,12 @@ impl Driver {
                 },
                 Leave::Broken(error) => {
                     self.pool_failed = error.blames_server();
+                    self.narrow(&error);
                     self.pause(&error).await;
                 }
             }
             self.outbox.restart();
+            self.window.restart();
         };
         self.stop(&error);
     }
@@ -134,8 +140,11 @@ impl Driver {
         let mut doubt = Doubt::default();
         loop {
             let now = Instant::now();
-            if self.expire(now) {
-                return Leave::GivenUp;
+            if self.expiry().is_some_and(|at| at <= now) {
+                self.extend(&stream, now);
+                if self.expire(now) {
+                    return Leave::GivenUp;
+                }
             }
             if let Err(leave) = self.feed(&stream, now) {
                 return leave;
@@ -144,13 +153,9 @@ impl Driver {
                 stream.finish(&self.target.client).await;
                 return Leave::Finished;
             }
-            let ack_timeout = self.target.options.ack_timeout;
+            let ack_timeout = self.target.options.ack_timeout + self.window.patience();
             let silent_since = self.outbox.silent_since();
-            doubt.note(silent_since, &self.target.client, &stream.pool);
-            let ack_due = silent_since.map(|since| since + ack_timeout);
-            if ack_due.is_some_and(|due| due <= now) {
-                return Leave::Broken(Error::Timeout { after: ack_timeout });
-            }
+            doubt.note(silent_since, ack_timeout, &self.target.client, &stream);
             // All are safe to cancel: an ack stays in the stream, a notice in the Notify, a check in the doubt.
             tokio::select! {
                 answer = stream.answer() => {
@@ -163,7 +168,7 @@ impl Driver {
                     }
                 }
                 error = doubt.confirmed() => return Leave::Broken(error),
-                () = self.idle(ack_due) => {}
+                () = self.idle(None) => {}
             }
         }
     }
@@ -177,7 +182,8 @@ impl Driver {
         let is_serial = !self.has_session() && self.shared.lock().limits.validates_records;
         let window = if is_serial { 1 } else { stream.window };
         loop {
-            while let Some(append) = self.outbox.next(window, now) {
+            while let Some((append, bytes)) = self.outbox.next(window, self.window.room(), now) {
+                self.window.sent(append.correlation_id, bytes, now);
                 stream.append(append).map_err(broken)?;
             }
             match self.next_sealed(now) {
@@ -237,6 +243,7 @@ impl Driver {
     /// A quota slows the stream, for so long as far as the broker has told: that is no reason to give anything up.
     fn throttled(&mut self, told: Duration) {
         self.outbox.renew(Instant::now());
+        self.window.throttled();
         let waited = if told.is_zero() {
             THROTTLE_NOTICE_TIME
         } else {
@@ -248,9 +255,10 @@ impl Driver {
     }
 
     fn take_answer(&mut self, answer: Answer) -> Option<Leave> {
-        self.outbox.heard(Instant::now());
+        let now = Instant::now();
+        self.outbox.heard(now);
         match answer {
-            Answer::Ack(ack) => return self.take_ack(ack),
+            Answer::Ack(ack) => return self.take_ack(ack, now),
             Answer::Throttled => self.throttled(Duration::ZERO),
             Answer::Update(update) => {
                 let partition_count = update.partition_count.try_into().unwrap_or_default();
@@ -260,14 +268,16 @@ impl Driver {
         None
     }
 
-    fn take_ack(&mut self, ack: ProduceAck) -> Option<Leave> {
+    fn take_ack(&mut self, ack: ProduceAck, now: Instant) -> Option<Leave> {
         if ack.throttled_ms > 0 {
             self.throttled(Duration::from_millis(ack.throttled_ms.unsigned_abs()));
         }
         let id = ack.correlation_id;
+        self.widen(id, now);
         match ack.result {
             Some(AckResult::Ok(response)) => {
                 let entry = self.outbox.settle(id)?;
+                self.renew_backlog(&entry, now);
                 self.backoff.reset();
                 self.failure = None;
                 self.wait.end();

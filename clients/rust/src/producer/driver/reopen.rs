@@ -68,7 +68,7 @@ impl Driver {
     pub(super) fn adapt(&self, limits: &v1::Limits, partition_count: u32) {
         let mut state = self.shared.lock();
         state.limits = Limits::new(limits, &self.target.options);
-        let bounds = state.limits.bounds(&self.target.options);
+        let bounds = self.bounds(&state.limits);
         state.accumulator.adapt(bounds, partition_count);
         state.horizon.forget();
     }

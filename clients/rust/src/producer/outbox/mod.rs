@@ -120,12 +120,23 @@ impl Outbox {
         });
     }
 
-    /// The next append to put on the stream, unless `window` of them are on it without an ack.
-    pub(super) fn next(&mut self, window: usize, now: Instant) -> Option<ProduceAppend> {
+    /// The next append to put on the stream and the size of its batch, unless `window` of them are on it without an ack, or that
+    /// size is above `room`.
+    pub(super) fn next(
+        &mut self,
+        window: usize,
+        room: usize,
+        now: Instant,
+    ) -> Option<(ProduceAppend, usize)> {
         if self.sent >= window {
             return None;
         }
-        let mut entry = self.entries.remove(self.next_index()?)?;
+        let index = self.next_index()?;
+        let bytes = self.entries[index].batch.records.len();
+        if bytes > room {
+            return None;
+        }
+        let mut entry = self.entries.remove(index)?;
         let sequence = *entry.sequence.get_or_insert_with(|| {
             let lane = self.lane(entry.sealed.partition, now);
             lane.next_sequence += 1;
@@ -140,13 +151,14 @@ impl Outbox {
         entry.correlation_id = self.next_correlation_id;
         self.next_correlation_id += 1;
         entry.sends = entry.sends.saturating_add(1);
-        Some(ProduceAppend {
+        let append = ProduceAppend {
             correlation_id: entry.correlation_id,
             partition: Some(crate::topics::wire_partition(entry.sealed.partition)),
             payload: payload::batch(entry.batch.clone()),
             sequence,
             expected_offset: None,
-        })
+        };
+        Some((append, bytes))
     }
 
     /// The batch that an answer on the present stream is about.

@@ -30,7 +30,7 @@ fn admit(outbox: &mut Outbox, id: u64, partition: u32, now: Instant) {
 }
 
 fn drain(outbox: &mut Outbox, window: usize, now: Instant) -> Vec<ProduceAppend> {
-    std::iter::from_fn(|| outbox.next(window, now)).collect()
+    std::iter::from_fn(|| Some(outbox.next(window, usize::MAX, now)?.0)).collect()
 }
 
 fn ids(entries: &[Entry]) -> Vec<u64> {
@@ -251,7 +251,7 @@ proptest! {
                     admit(&mut outbox, admitted, partition, now);
                     admitted += 1;
                 }
-                Step::Send => if let Some(append) = outbox.next(4, now) {
+                Step::Send => if let Some((append, _)) = outbox.next(4, usize::MAX, now) {
                     on_the_way.push_back((outbox.epoch(), append));
                 },
                 Step::Arrive { acknowledged: arrives } => if let Some((epoch, append)) = on_the_way.pop_front() {

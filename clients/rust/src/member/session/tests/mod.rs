@@ -426,7 +426,7 @@ fn a_shutdown_releases_waiting_records_and_waits_for_jobs_and_confirms() {
 #[test]
 fn credit_covers_only_the_free_room_also_on_a_new_stream() {
     let mut stage = Stage::prefetching(3, 0);
-    assert_eq!(stage.credit(), Some((3, 16 << 20)));
+    assert_eq!(stage.credit(), Some((3, 256 << 10)));
     stage.deliver(1, 0..3);
     stage.start();
     assert_eq!(stage.credit(), None);

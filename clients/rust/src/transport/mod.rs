@@ -1,5 +1,11 @@
 //! One connection, and the way to a server that it takes.
 
+pub(crate) mod proxy;
+mod silence;
+mod socket;
+mod traffic;
+mod upload;
+
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,16 +15,19 @@ use std::time::Duration;
 use futures::TryFutureExt as _;
 use futures::future::BoxFuture;
 use http::header::AUTHORIZATION;
-use http::{Request, Response, StatusCode};
+use http::{Request, Response};
 use tonic::body::Body;
 use tonic::transport::{self, Endpoint};
-use tonic::{Code, Status};
 use tower_service::Service;
 
-use crate::client::Options;
+use crate::client::{FOREVER, Options};
 use crate::credentials::{Credentials, FRESH_FOR};
 use crate::error::{Error, root_cause};
 use crate::tls::is_unverified;
+pub use silence::soft_timeout;
+pub(crate) use silence::{EXTENSION_MAX, is_soft};
+use socket::Connector;
+use traffic::Traffic;
 
 /// Lets one stream fill the pipe: the default of 64 KiB stalls on every larger batch.
 const STREAM_WINDOW_BYTES: u32 = 4 << 20;
@@ -45,6 +54,7 @@ pub struct Channel {
     chosen: Option<transport::Channel>,
     /// Shared by all connections of a pool.
     has_failed: Arc<AtomicBool>,
+    traffic: Arc<Traffic>,
 }
 
 /// A value that was made from one version of the files of TLS.
@@ -77,7 +87,8 @@ impl Channel {
             .unwrap_or_else(PoisonError::into_inner);
         if connection.version < latest {
             let endpoint = self.route.endpoint();
-            connection.value = endpoint.value.connect_lazy();
+            let connector = self.route.connector(&endpoint.value, &self.traffic);
+            connection.value = endpoint.value.connect_with_connector_lazy(connector);
             connection.version = endpoint.version;
         }
         connection.value.clone()
@@ -106,37 +117,12 @@ impl Service<Request<Body>> for Channel {
         }
         let has_failed = Arc::clone(&self.has_failed);
         let mut chosen = self.chosen.take().unwrap_or_else(|| self.connection());
-        let response = chosen.call(request).map_ok(as_grpc);
+        let call = self.traffic.begin_call();
+        let response = chosen
+            .call(request)
+            .map_ok(|it| proxy::as_grpc(it).map(|body| call.until_end_of(body)));
         Box::pin(response.inspect_err(move |_| has_failed.store(true, Ordering::Relaxed)))
     }
-}
-
-/// Gives the refusal of a proxy its gRPC code. tonic would take the error page for a damaged message.
-fn as_grpc(response: Response<Body>) -> Response<Body> {
-    let status = response.status();
-    let code = match status {
-        StatusCode::BAD_REQUEST => Code::Internal,
-        StatusCode::UNAUTHORIZED => Code::Unauthenticated,
-        // No other header of this library can be large.
-        StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE => {
-            let message = "the token is too large for the server or a proxy (HTTP status 431): let its issuer send fewer groups or claims";
-            return Status::unauthenticated(message).into_http();
-        }
-        StatusCode::FORBIDDEN => Code::PermissionDenied,
-        StatusCode::TOO_MANY_REQUESTS
-        | StatusCode::BAD_GATEWAY
-        | StatusCode::SERVICE_UNAVAILABLE
-        | StatusCode::GATEWAY_TIMEOUT => Code::Unavailable,
-        _ => return response,
-    };
-    if response.headers().contains_key(Status::GRPC_STATUS) {
-        return response;
-    }
-    Status::new(
-        code,
-        format!("the server answered with HTTP status {status}"),
-    )
-    .into_http()
 }
 
 /// Why no server was reached.
@@ -150,6 +136,9 @@ pub(crate) struct Unreached {
 pub(crate) struct Route {
     endpoint: Mutex<Versioned<Endpoint>>,
     credentials: Arc<Credentials>,
+    keepalive_timeout: Duration,
+    /// See [`upload`].
+    has_timed_out: Arc<AtomicBool>,
 }
 
 impl Route {
@@ -166,6 +155,8 @@ impl Route {
         Ok(Arc::new(Route {
             endpoint,
             credentials,
+            keepalive_timeout: options.keepalive_timeout,
+            has_timed_out: Arc::default(),
         }))
     }
 
@@ -173,17 +164,30 @@ impl Route {
     pub(crate) async fn connect(self: &Arc<Self>) -> Result<Channel, Unreached> {
         // Boxed, since every call would otherwise carry its size along.
         let endpoint = Box::new(self.endpoint());
-        let connected = endpoint.value.connect().await;
+        let traffic = Traffic::new(Arc::clone(&self.has_timed_out));
+        let connector = self.connector(&endpoint.value, &traffic);
+        let connected = Box::pin(endpoint.value.connect_with_connector(connector)).await;
         let connected = connected.map_err(|error| Unreached {
             detail: root_cause(&error),
             is_unverified: is_unverified(&error),
         })?;
-        Ok(self.channel(connected, endpoint.version))
+        Ok(self.channel(connected, endpoint.version, traffic))
     }
 
     pub(crate) fn connect_lazy(self: &Arc<Self>) -> Channel {
         let endpoint = self.endpoint();
-        self.channel(endpoint.value.connect_lazy(), endpoint.version)
+        let traffic = Traffic::new(Arc::clone(&self.has_timed_out));
+        let connector = self.connector(&endpoint.value, &traffic);
+        let lazy = endpoint.value.connect_with_connector_lazy(connector);
+        self.channel(lazy, endpoint.version, traffic)
+    }
+
+    fn connector(&self, endpoint: &Endpoint, traffic: &Arc<Traffic>) -> Connector {
+        Connector::new(
+            traffic,
+            endpoint.get_connect_timeout(),
+            self.keepalive_timeout,
+        )
     }
 
     fn endpoint(&self) -> Versioned<Endpoint> {
@@ -201,12 +205,18 @@ impl Route {
         endpoint.clone()
     }
 
-    fn channel(self: &Arc<Self>, value: transport::Channel, version: u64) -> Channel {
+    fn channel(
+        self: &Arc<Self>,
+        value: transport::Channel,
+        version: u64,
+        traffic: Arc<Traffic>,
+    ) -> Channel {
         Channel {
             route: Arc::clone(self),
             connection: Arc::new(Mutex::new(Versioned { value, version })),
             chosen: None,
             has_failed: Arc::default(),
+            traffic,
         }
     }
 }
@@ -245,8 +255,8 @@ fn endpoint(server: &str, options: &Options) -> Result<Endpoint, Error> {
         .map_err(|error| address(root_cause(&error)))?
         .connect_timeout(turn)
         .http2_keep_alive_interval(SILENCE_MAX)
-        .keep_alive_timeout(options.keepalive_timeout)
-        .tcp_nodelay(true)
+        // The socket has this timeout.
+        .keep_alive_timeout(FOREVER)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES);
@@ -296,18 +306,5 @@ mod tests {
         };
         let error = endpoint("http://broker:80", &options).err();
         assert!(matches!(error, Some(Error::Address { .. })), "{error:?}");
-    }
-
-    #[test]
-    fn the_error_page_of_a_proxy_gets_its_code() {
-        let code = |status| {
-            let page = Response::builder().status(status).body(Body::empty());
-            let response = as_grpc(page.expect("valid"));
-            Status::from_header_map(response.headers()).map(|status| status.code())
-        };
-        assert_eq!(code(200), None);
-        assert_eq!(code(401), Some(Code::Unauthenticated));
-        assert_eq!(code(403), Some(Code::PermissionDenied));
-        assert_eq!(code(502), Some(Code::Unavailable));
     }
 }
