@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use kelda_client::Pace;
 use kelda_proto::v1::ErrorReason;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -39,6 +40,10 @@ struct State {
     progress: Progress,
     /// When the rate has paid for all bytes so far.
     paid_at: Instant,
+    /// Follows the share of the link that each call gets.
+    pace: Pace,
+    /// Lower once a proxy has refused a call.
+    call_bytes_max: usize,
 }
 
 impl Meter {
@@ -47,6 +52,8 @@ impl Meter {
         let state = Mutex::new(State {
             progress: Progress::default(),
             paid_at: Instant::now(),
+            pace: Pace::default(),
+            call_bytes_max: usize::MAX,
         });
         Self {
             bytes_per_second,
@@ -73,10 +80,23 @@ impl Meter {
         self.state().progress.is_waiting = is_waiting;
     }
 
-    /// The size of a call, small enough to keep a limited rate even.
+    /// The size of a call, small enough to keep a limited rate even, and to pass the link and its proxies.
     pub(crate) fn call_bytes(&self) -> usize {
         let share = self.bytes_per_second.map_or(CALL_BYTES, |it| it.get() / 20);
-        share.clamp(1, CALL_BYTES) as usize
+        let state = self.state();
+        let passing = state.pace.bytes().min(state.call_bytes_max);
+        passing.min(share.min(CALL_BYTES) as usize).max(1)
+    }
+
+    /// A call has carried these bytes in this time.
+    pub(crate) fn note_call(&self, bytes: usize, time: Duration) {
+        self.state().pace.measure(bytes, time);
+    }
+
+    /// A proxy has refused a call of this size.
+    pub(crate) fn note_too_large(&self, bytes: usize) {
+        let bytes_max = &mut self.state().call_bytes_max;
+        *bytes_max = (bytes / 2).min(*bytes_max);
     }
 
     /// Waits until the rate allows these bytes, and counts them.

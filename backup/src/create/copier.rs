@@ -9,9 +9,10 @@ use std::{collections::VecDeque, ops::Range};
 
 use kelda_proto::{
     batch::sparse::is_sparse,
-    v1::{ErrorReason, StoredBatch},
+    v1::{ErrorReason, FetchResponse, StoredBatch},
 };
 use prost::Message as _;
+use tokio::time::Instant;
 
 use super::{Run, log::Log, reuse::Earlier, upload::Uploader};
 use crate::{
@@ -84,6 +85,13 @@ pub(super) async fn copy(
 }
 
 impl Copier<'_> {
+    async fn fetch(&self, offset: i64) -> Result<FetchResponse, Error> {
+        let (meter, began) = (self.run.meter, Instant::now());
+        let fetched = self.log.fetch(offset, meter.call_bytes()).await?;
+        meter.note_call(fetched.encoded_len(), began.elapsed());
+        Ok(fetched)
+    }
+
     /// `None` if it may have missed a deletion.
     async fn copy_all(&mut self, earlier: Option<&Earlier>) -> Result<Option<Vec<Segment>>, Error> {
         let mut reusable = VecDeque::new();
@@ -113,7 +121,7 @@ impl Copier<'_> {
                 segments.extend(reusable.pop_front());
                 continue;
             }
-            let mut fetched = self.log.fetch(next, self.run.meter.call_bytes()).await?;
+            let mut fetched = self.fetch(next).await?;
             let known = std::mem::replace(&mut self.tombstone_horizon, fetched.tombstone_horizon);
             if fetched.tombstone_horizon > known.max(next) {
                 if !is_empty {

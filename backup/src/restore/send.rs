@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, mem, sync::Arc, time::Duration};
 
 use futures::future::RemoteHandle;
+use kelda_client::Code;
 use kelda_proto::limits::RESTORE_SPARSE_RECORDS_MAX;
 use kelda_proto::v1::{
     self, ErrorReason, OffsetRange, RestoreRecordsRequest, RestoredBatch, StoredBatch,
@@ -26,8 +27,8 @@ const REQUEST_BATCHES_MAX: usize = 4096;
 const ROOM_TIMEOUT: Duration = Duration::from_secs(600);
 const ROOM_PAUSE: Duration = Duration::from_secs(1);
 
-/// A request, and the end of the log after it.
-type Sent = (RestoreRecordsRequest, Result<i64, kelda_client::Error>);
+/// A request, and the time that it took.
+type Sent = (RestoreRecordsRequest, Result<Duration, kelda_client::Error>);
 
 pub(super) struct Sender<'a> {
     run: &'a Run<'a>,
@@ -143,9 +144,9 @@ impl<'a> Sender<'a> {
         };
         let backups = self.run.client.backups();
         self.in_flight.push_back(task::spawn(async move {
-            let _permit = permit;
+            let (_permit, began) = (permit, Instant::now());
             let result = backups.restore_records(&request).await;
-            (request, result)
+            (request, result.map(|_| began.elapsed()))
         }));
         Ok(())
     }
@@ -155,18 +156,52 @@ impl<'a> Sender<'a> {
             && let Some(oldest) = self.in_flight.pop_front()
         {
             match oldest.await {
+                (request, Ok(time)) => self.run.meter.note_call(request.encoded_len(), time),
                 // It may have waited in vain for a quota, or for the requests before it, which are committed by now.
                 (request, Err(error))
                     if error.retryable()
+                        || is_too_large(&error)
                         || error.reason() == Some(ErrorReason::ExpectedOffsetMismatch) =>
                 {
-                    call(self.run, &request).await?
+                    repeat(self.run, request).await?;
                 }
-                (request, result) => result.map_err(Error::cannot(action(&request)))?,
-            };
+                (request, Err(error)) => return Err(Error::cannot(action(&request))(error)),
+            }
         }
         Ok(())
     }
+}
+
+/// Sends a request again, in parts if a proxy refuses its size.
+async fn repeat(run: &Run<'_>, request: RestoreRecordsRequest) -> Result<(), Error> {
+    let mut parts = vec![request];
+    while let Some(mut first) = parts.pop() {
+        let result = call(run, &first).await;
+        let is_refused =
+            matches!(&result, Err(Error::Cluster { cause, .. }) if is_too_large(cause));
+        let Some(middle) = middle(&first.batches).filter(|_| is_refused) else {
+            result?;
+            continue;
+        };
+        run.meter.note_too_large(first.encoded_len());
+        let mut second = first.clone();
+        second.batches = first.batches.split_off(middle);
+        parts.extend([second, first]);
+    }
+    Ok(())
+}
+
+/// Where a request can be split. Lost offsets stay with the batch after them.
+fn middle(batches: &[RestoredBatch]) -> Option<usize> {
+    let follows_records =
+        |index: &usize| matches!(batches[index - 1].content, Some(Content::Stored(_)));
+    let places = (1..batches.len()).filter(follows_records);
+    places.min_by_key(|index| index.abs_diff(batches.len() / 2))
+}
+
+/// The library gives HTTP status 413 this code. A node would name a reason.
+fn is_too_large(error: &kelda_client::Error) -> bool {
+    error.code() == Code::OutOfRange && error.reason_name().is_none()
 }
 
 async fn call(run: &Run<'_>, request: &RestoreRecordsRequest) -> Result<i64, Error> {

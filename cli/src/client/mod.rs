@@ -16,7 +16,7 @@ use std::{
 
 use clap::Args;
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use kelda_client::{Client, Error, Options};
+use kelda_client::{Client, Error, Options, soft_timeout};
 use tokio::time::{sleep, timeout};
 
 use self::target::Target;
@@ -62,7 +62,8 @@ pub(crate) struct ClientOptions {
     pub(crate) is_server_given: bool,
     /// How long to wait for a connection, and then for each request including its retries
     ///
-    /// Without this option, a command that follows or watches waits through any outage once it has connected.
+    /// Without this option, a request may take longer while a slow link is busy, and a command that follows or watches waits through
+    /// any outage once it has connected.
     #[arg(
         long,
         global = true,
@@ -234,7 +235,10 @@ impl ClientOptions {
             connect_timeout: self.timeout,
             request_timeout: self.timeout,
             keepalive_timeout: Duration::from_secs(1),
-            call_timeout: self.timeout,
+            call_timeout: match self.is_timeout_given {
+                true => self.timeout,
+                false => soft_timeout(self.timeout.as_secs()),
+            },
             ..Options::default()
         }
     }

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// Stands in for the default of `--timeout`: a call carries megabytes, and should outlast a change of the leader.
-const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+const CALL_TIMEOUT: Duration = kelda_client::soft_timeout(30);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Backup {
@@ -94,7 +94,7 @@ async fn connect(options: &ClientOptions) -> Result<Client, Failure> {
     let patient = Options {
         request_timeout: timeout,
         call_timeout: timeout,
-        // Pings wait behind megabytes of batches.
+        // A node that is busy with megabytes of batches may be slow to answer a ping.
         keepalive_timeout: Options::default().keepalive_timeout,
         ..options.options()
     };
