@@ -68,7 +68,7 @@ export class Client implements AsyncDisposable {
   readonly #connections: Connection[];
   readonly #producers = new Set<Producer>();
   readonly #members = new Set<Member>();
-  #tracing: Promise<Tracing | undefined> | undefined;
+  #tracing: Promise<Tracing> | undefined;
 
   /**
    * Makes a client. It connects at the first call.
@@ -120,7 +120,7 @@ export class Client implements AsyncDisposable {
   ): Promise<Appended> {
     this.#tracing ??= Tracing.load();
     const tracing = await this.#tracing;
-    const trace = tracing && ((record: NewRecord) => tracing.send(topic, record, HEADERS_MAX));
+    const trace = (record: NewRecord) => tracing.send(topic, record, HEADERS_MAX);
     return append(this.#channel, topic, records, options, trace);
   }
 
@@ -182,7 +182,7 @@ export class Client implements AsyncDisposable {
   kv(topic: string): KeyValue {
     return new KeyValue(this.#channel, this.#writers, topic, async (record) => {
       this.#tracing ??= Tracing.load();
-      return (await this.#tracing)?.send(topic, record, HEADERS_MAX);
+      return (await this.#tracing).send(topic, record, HEADERS_MAX);
     });
   }
 

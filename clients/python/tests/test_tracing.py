@@ -1,7 +1,7 @@
 import asyncio
 
 import pytest
-from broker import Broker
+from broker import Broker, until
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
@@ -9,6 +9,8 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 
 import kelda
 from kelda import _tracing
+from kelda._transaction import checked_outputs
+from kelda.v1.record_pb2 import Header, LogRecord
 
 
 async def test_without_an_sdk_only_a_current_context_adds_a_header(
@@ -46,3 +48,26 @@ async def test_a_handler_runs_below_the_span_of_its_record(
     assert process.parent is not None
     assert process.parent.span_id == send.context.span_id
     assert (send.attributes or {})["messaging.destination.partition.id"] == "1"
+
+
+@pytest.mark.parametrize("has_api", [True, False])
+async def test_the_records_that_a_handler_sends_continue_the_trace_of_its_input(
+    has_api: bool, broker: Broker, client: kelda.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_tracing, "_INSTALLED", has_api)
+    traced = [Header(key="traceparent", value=b"00-%032x-%016x-01" % (1, 2))]
+    traced.append(Header(key="tracestate", value=b"a=b"))
+    broker.queue.extend(
+        [LogRecord(headers=traced), LogRecord(headers=[Header(key="traceparent", value=b"x")])]
+    )
+    earlier, full = kelda.Output("t", b""), kelda.Output("t", b"", headers=[("h", b"")] * 63)
+    outputs: list[kelda.Output] = []
+
+    async def handle(_: kelda.Record) -> None:
+        outputs.extend(checked_outputs([earlier, full], "outputs"))
+        await (await producer.send(b"", partition=1))
+
+    async with client.producer("t") as producer, client.member(handle, group="g", topics="t", mode="queue"):
+        await until(lambda: len(broker.logs[1]) == 2)
+    assert [list(it.headers) for it in broker.logs[1]] == [traced, []]
+    assert [len(it.record.headers) for it in outputs] == [2, 63, 0, 63]

@@ -214,9 +214,7 @@ export class Member implements AsyncDisposable {
       if (transforms) task.outputs = encodeOutputs(returned as Output[], tracing);
       else this.#refuseOutputs(returned);
     };
-    this.#handle = tracing
-      ? (task) => tracing.process(settings.group, recordsOf(task), () => handle(task))
-      : handle;
+    this.#handle = (task) => tracing.process(settings.group, recordsOf(task), () => handle(task));
     const message = `no confirm within ${this.#timeoutMs} ms, so records may come again`;
     const late = () => new KeldaError("DEADLINE_EXCEEDED", message);
     void this.#idle.promise.then(() => this.#membership.scope.abortAfter(this.#timeoutMs, late));

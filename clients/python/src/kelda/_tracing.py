@@ -1,9 +1,11 @@
-"""Spans and `traceparent`, if the API of OpenTelemetry is installed."""
+"""`traceparent`, and spans if the API of OpenTelemetry is installed."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
+from contextvars import ContextVar
 
 from kelda._record import Record
 from kelda._version import __version__
@@ -23,6 +25,12 @@ else:
     _PROPAGATOR = TraceContextTextMapPropagator()
     _WITHOUT_SDK = (trace.ProxyTracerProvider, trace.NoOpTracerProvider)
 
+_NAMES = ("traceparent", "tracestate")
+_TRACEPARENT = re.compile(r"(?!ff)[0-9a-f]{2}-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}(-.*)?")
+_HEADERS_MAX = 64
+# Without the API, this takes the trace headers of a handler's input to its outputs.
+_INPUT: ContextVar[Mapping[str, str] | None] = ContextVar("kelda_trace", default=None)
+
 
 def has_sdk() -> bool:
     """Whether spans go anywhere. This reads the environment, so do not ask for each record."""
@@ -31,26 +39,26 @@ def has_sdk() -> bool:
 
 def has_context() -> bool:
     """Whether the caller is inside a trace."""
-    return _INSTALLED and trace.get_current_span().get_span_context().is_valid
+    return trace.get_current_span().get_span_context().is_valid if _INSTALLED else bool(_INPUT.get())
 
 
-def start_send(topic: str, record: LogRecord) -> trace.Span:
+def start_send(topic: str, record: LogRecord) -> trace.Span | None:
     """Starts the span of a record, and puts its context into the headers unless they have one."""
+    if not _INSTALLED:
+        _inject(record, _INPUT.get() or {})
+        return None
     span = _TRACER.start_span(
         f"send {topic}", kind=trace.SpanKind.PRODUCER, attributes=_attributes("send", topic)
     )
-    if all(header.key != "traceparent" for header in record.headers):
-        carrier: dict[str, str] = {}
-        is_valid = span.get_span_context().is_valid
-        _PROPAGATOR.inject(carrier, trace.set_span_in_context(span) if is_valid else None)
-        for key, value in carrier.items():
-            record.headers.add(key=key, value=value.encode())
+    carrier: dict[str, str] = {}
+    _PROPAGATOR.inject(carrier, trace.set_span_in_context(span) if span.get_span_context().is_valid else None)
+    _inject(record, carrier)
     return span
 
 
-def end_sends(spans: Sequence[trace.Span], partition: int | None, error: BaseException | None) -> None:
+def end_sends(spans: Sequence[trace.Span | None], partition: int | None, error: BaseException | None) -> None:
     """Ends the spans of records that have their result."""
-    for span in spans:
+    for span in filter(None, spans):
         if partition is not None:
             span.set_attribute("messaging.destination.partition.id", str(partition))
         if error is not None:
@@ -62,13 +70,10 @@ def end_sends(spans: Sequence[trace.Span], partition: int | None, error: BaseExc
 
 def process(group: str, record: Record, *, with_sdk: bool) -> AbstractContextManager[object]:
     """Returns the span around a handler, below the context of the record."""
+    carrier = {key: value.decode(errors="replace") for key, value in record.headers if key in _NAMES}
     if not _INSTALLED:
-        return nullcontext()
-    carrier = {
-        key: value.decode(errors="replace")
-        for key, value in record.headers
-        if key in ("traceparent", "tracestate")
-    }
+        is_traced = carrier and _TRACEPARENT.fullmatch(carrier.get("traceparent", ""))
+        return _INPUT.set(carrier if is_traced else None)
     parent = _PROPAGATOR.extract(carrier, Context()) if carrier else Context()
     if not with_sdk:
         # The context still passes on to the records that the handler sends.
@@ -81,6 +86,15 @@ def process(group: str, record: Record, *, with_sdk: bool) -> AbstractContextMan
     return _TRACER.start_as_current_span(
         f"process {record.topic}", parent, trace.SpanKind.CONSUMER, attributes
     )
+
+
+def _inject(record: LogRecord, carrier: Mapping[str, str]) -> None:
+    """A trace must not make the broker refuse a record for the number of its headers."""
+    own = [header.key for header in record.headers]
+    added = {key: value for key, value in carrier.items() if key not in own}
+    if "traceparent" in added and len(own) + len(added) <= _HEADERS_MAX:
+        for key, value in added.items():
+            record.headers.add(key=key, value=value.encode())
 
 
 def _attributes(operation: str, topic: str) -> dict[str, str]:

@@ -1,6 +1,7 @@
 """Transactions and unique jobs."""
 
 from collections.abc import Awaitable, Iterable, Sequence
+from copy import deepcopy
 from dataclasses import dataclass
 from typing import TypeVar
 
@@ -62,10 +63,13 @@ class _Open:
 
 
 def checked_outputs(outputs: object, name: str) -> list[Output]:
-    """Returns a copy. None is refused, since a forgotten `return` would lose the outputs in silence."""
+    """Returns a copy, in the caller's trace.
+
+    None is refused, since a forgotten `return` would lose the outputs in silence.
+    """
     if not isinstance(outputs, list | tuple) or not all(isinstance(it, Output) for it in outputs):
         raise WrongTypeError(f"{name} must be a list of kelda.Output, which may be empty")
-    return list(outputs)
+    return list(map(_traced, outputs) if _tracing.has_context() else outputs)
 
 
 def size_of(output: Output) -> int:
@@ -133,6 +137,15 @@ async def explained(call: Awaitable[T], feature: str = "call") -> T:
         raise
 
 
+def _traced(output: Output) -> Output:
+    """An output has no trace yet if it was made earlier, or on another thread. It may be used again."""
+    if any(header.key == "traceparent" for header in output.record.headers):
+        return output
+    traced = deepcopy(output)
+    _trace(traced.topic, traced.record)
+    return traced
+
+
 def _trace(topic: str, record: LogRecord) -> None:
     if _tracing.has_context():
-        _tracing.start_send(topic, record).end()
+        _tracing.end_sends([_tracing.start_send(topic, record)], None, None)
