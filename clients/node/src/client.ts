@@ -17,6 +17,7 @@ import {
   type ConnectionOptions,
 } from "./net/channel.js";
 import { asksForTls, Connection } from "./net/connection.js";
+import { Patience } from "./net/patience.js";
 import { Scope } from "./net/scope.js";
 import { type TlsOptions, tlsFiles } from "./net/tls-files.js";
 import { tokenFile } from "./net/token-file.js";
@@ -86,7 +87,8 @@ export class Client implements AsyncDisposable {
     const wanted = settings.tls || servers.some(asksForTls);
     const files = wanted === true ? {} : wanted;
     const tls = files ? tlsFiles(checked("tls", files, TLS_RULES)) : undefined;
-    this.#connections = servers.map((server) => new Connection(server, tls));
+    const uploads = new Patience();
+    this.#connections = servers.map((server) => new Connection(server, tls, uploads));
     const nodes = this.#connections.map(({ node }) => node);
     this.#logger = settings.logger ?? console;
     const hasCertificate = typeof files === "object" && files.certFile !== undefined;

@@ -7,6 +7,9 @@ import griffe
 
 def is_allowed(change: griffe.Breakage) -> bool:
     """Whether this is a new value of a version, of a proto file's descriptor, or of a `Literal`."""
+    if change.kind is griffe.BreakageKind.PARAMETER_CHANGED_DEFAULT:
+        # The number is the same.
+        return str(change.new_value.default) == f"Default({change.old_value.default})"
     if change.kind is not griffe.BreakageKind.ATTRIBUTE_CHANGED_VALUE:
         return False
     old, new = str(change.old_value), str(change.new_value)

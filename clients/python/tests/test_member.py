@@ -115,7 +115,7 @@ async def cut_off(broker: Broker, client: kelda.Client, **options: Any) -> kelda
     member = await client.member(lambda _: asyncio.sleep(0), group="g", topics="t", mode="queue", **options)
     await until(broker.has_credit.is_set)
     broker.failures.extend([status(errors.NotReadyError)] * 10_000)
-    member._link.silence_max = 0
+    member._link.silence._limit = 0
     member._wakeup.set()
     return member
 

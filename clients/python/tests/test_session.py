@@ -286,3 +286,14 @@ def test_acks_of_prefetched_records_gather_until_a_confirm_a_nack_or_the_next_cr
         if messages := sent(session):
             kinds[offset] = [message.WhichOneof("message") for message in messages]
     assert kinds == {0: ["settle"], 3: ["settle"], 5: ["settle"], 10: ["settle", "credit"]}
+
+
+@pytest.mark.parametrize(("round_trip", "credit"), [(0.01, 0), (0.6, 2)])
+def test_a_worker_on_a_long_link_fetches_ahead_for_its_round_trips(round_trip: float, credit: int) -> None:
+    session = joined(group.GROUP_MODE_QUEUE, concurrency=1, prefetch=None)
+    for offset in 0, 1:
+        deliver(session, [offset])
+        finish(session, started(session)[0], None, now=0.2)
+        settle, grant = sent(session)
+        take(session, round_trip, confirm={"correlation_id": settle.settle.correlation_id})
+    assert grant.credit.records == 1 + credit

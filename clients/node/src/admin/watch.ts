@@ -8,6 +8,7 @@ import { Log } from "../log.js";
 import { Backoff } from "../net/backoff.js";
 import type { Call, Stream } from "../net/call.js";
 import type { Channel } from "../net/channel.js";
+import { Patience } from "../net/patience.js";
 import { Scope } from "../net/scope.js";
 import { Wait } from "../net/wait.js";
 
@@ -29,8 +30,13 @@ export async function* watch(
 ): AsyncGenerator<ClusterEvent, void> {
   const scope = new Scope(channel.scope, signal);
   const backoff = new Backoff();
+  const patience = new Patience();
   const open = (call: Call) =>
-    call.serverStream(ClusterService.method.watchCluster, { heartbeatIntervalMs: HEARTBEAT_MS });
+    call.serverStream(
+      ClusterService.method.watchCluster,
+      { heartbeatIntervalMs: HEARTBEAT_MS },
+      patience,
+    );
   const wait = new Wait(new Log(channel.logger, "watch of the cluster"));
   const onFailure = (error: KeldaError) => wait.note(error);
   const persistence = { scope, backoff, onFailure, timeoutMs: channel.timeoutMs };
@@ -40,7 +46,7 @@ export async function* watch(
       persistence.timeoutMs = channel.followTimeoutMs;
       wait.end();
       try {
-        yield* events(stream, backoff);
+        yield* events(stream, backoff, patience);
       } catch (error) {
         stream.call.scope.abort(error);
         await channel.pause(error, persistence);
@@ -55,6 +61,7 @@ export async function* watch(
 async function* events(
   stream: Stream<WatchClusterResponse>,
   backoff: Backoff,
+  patience: Patience,
 ): AsyncGenerator<ClusterEvent, never> {
   if (stream.first.event.case !== "state") throw protocolError("a watch began without the state");
   let earlier: ClusterUpdate | undefined;
@@ -66,7 +73,7 @@ async function* events(
       earlier = update.more ? update : undefined;
       if (!update.more) yield { type: event.case, update };
     }
-    stream.call.expect(SILENCE_MS_MAX);
+    stream.call.expect(SILENCE_MS_MAX, patience);
   }
 }
 

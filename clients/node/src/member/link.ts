@@ -10,7 +10,7 @@ import type { Request } from "./session.js";
 export class Link {
   /** When the next message must be sent. */
   heartbeatAt = 0;
-  #silentAt: number;
+  #heardAt = performance.now();
   #hasLeft = false;
 
   private constructor(
@@ -18,9 +18,7 @@ export class Link {
     private readonly requests: Mailbox<Request>,
     private readonly heartbeatMs: number,
     private readonly silenceMsMax: number,
-  ) {
-    this.#silentAt = performance.now() + silenceMsMax;
-  }
+  ) {}
 
   static async open(call: Call, hello: SubscribeHello): Promise<Link> {
     const requests = new Mailbox<Request>({ message: { case: "hello", value: hello } });
@@ -35,6 +33,12 @@ export class Link {
     const knowsFilters = filter || overrides.some((it) => it.setting === "filter");
     if (hello.filter && !hello.resumeToken && !knowsFilters) throw ignored("filter");
     return new Link(stream, requests, heartbeatIntervalMs, silenceMsMax);
+  }
+
+  /** After the leave, heartbeats must not keep the stream alive. */
+  get #silentAt(): number {
+    const { call } = this.stream;
+    return (this.#hasLeft ? this.#heardAt : call.aliveAt(this.#heardAt)) + this.silenceMsMax;
   }
 
   /** Without a live stream, another member may own the records by now. */
@@ -64,7 +68,7 @@ export class Link {
       call.fail(error);
       throw error;
     }
-    if (!this.#hasLeft) this.#silentAt = now + this.silenceMsMax;
+    if (!this.#hasLeft) this.#heardAt = now;
     return message;
   }
 

@@ -21,6 +21,8 @@ import { firstHello, type MemberSettings, memberSettings } from "./settings.js";
 
 /** Most commits and settles on their way. Further verdicts gather meanwhile, for one message. */
 const UNCONFIRMED_MAX = 4;
+/** On a long link, the credit would otherwise wait for confirms, which come behind the records. */
+const FAR_UNCONFIRMED_MAX = 64;
 
 /** So many times a stopped member repeats a commit that the broker could not check. */
 const LAST_REPEATS_MAX = 3;
@@ -45,8 +47,9 @@ export class Session {
   readonly #overrides = new Set<string>();
   #credits: Credits;
   #unconfirmed: Verdicts[] = [];
-  /** How many of them were sent on this stream. */
-  #sentCount = 0;
+  /** When those of them went out that were sent on this stream. */
+  #sentAt: number[] = [];
+  #tickedAt = 0;
   #correlationId = 0n;
   #heardAt = 0;
   /** Without a stream: when the broker may end the session. */
@@ -102,6 +105,7 @@ export class Session {
 
   /** Extends leases, and releases records that will not start. It comes before any start. */
   tick(now: number): void {
+    this.#tickedAt = now;
     // An idle member is about to leave, which releases all. Records that it released now could come
     // back for its remaining credit, and keep it from leaving.
     if (this.work.isStopped) this.work.leases.release(now, this.work.isIdle ? "due" : "all");
@@ -116,15 +120,20 @@ export class Session {
 
   /** Returns the next message for the stream. */
   message(): Request["message"] | undefined {
-    if (this.#sentCount === this.#unconfirmed.length && this.#hasVerdicts) {
+    if (this.#sentAt.length === this.#unconfirmed.length && this.#hasVerdicts) {
       // Credit passes commits, which replace each other, but not settlements, which would pile up.
-      if (this.#unconfirmed.length >= UNCONFIRMED_MAX) {
+      const limit = this.work.prefetch.isFar ? FAR_UNCONFIRMED_MAX : UNCONFIRMED_MAX;
+      if (this.#unconfirmed.length >= limit) {
         return this.work.partitions.hasCommits ? this.#credit() : undefined;
       }
       if (this.#gathersAcks()) return undefined;
       this.#unconfirmed.push(this.#seal());
     }
-    if (this.#sentCount < this.#unconfirmed.length) return this.#unconfirmed[this.#sentCount++];
+    const unsent = this.#unconfirmed[this.#sentAt.length];
+    if (unsent) {
+      this.#sentAt.push(this.#tickedAt);
+      return unsent;
+    }
     const partitions = this.work.partitions.takeRevoked(this.work.results);
     return partitions.length > 0 ? { case: "revokeDone", value: { partitions } } : this.#credit();
   }
@@ -180,7 +189,8 @@ export class Session {
     this.work.partitions.rewind();
     this.work.leases.leaseMs = config?.leaseMs ?? 0;
     this.#credits = new Credits(this.settings.bufferBytes);
-    this.#sentCount = 0;
+    this.#sentAt = [];
+    this.work.prefetch.roundTripMs = Number.POSITIVE_INFINITY;
     this.hello.resumeToken = resumeToken;
     this.#endsAt = Number.POSITIVE_INFINITY;
     this.notices.push({ type: "joined", memberId, resumed });
@@ -203,7 +213,7 @@ export class Session {
 
   #records(message: GroupRecords, now: number): void {
     const { leaseId, leaseLeftMs } = message;
-    this.#credits.spend(message.credit);
+    this.#credits.spend(message.credit, now);
     if (leaseId > this.hello.lastLeaseId) this.hello.lastLeaseId = leaseId;
     for (const job of jobsOf(message, this.settings.mode, this.#realm, now)) {
       this.work.admit(job, Number(leaseLeftMs), now);
@@ -211,10 +221,12 @@ export class Session {
   }
 
   #confirm({ correlationId, outcome }: SubscribeConfirm, now: number): void {
-    const oldest = this.#sentCount > 0 ? this.#unconfirmed.shift() : undefined;
-    if (oldest?.value.correlationId !== correlationId)
+    const sentAt = this.#sentAt.shift();
+    const oldest = this.#unconfirmed.shift();
+    if (sentAt === undefined || oldest?.value.correlationId !== correlationId)
       throw protocolError("a confirm is out of order");
-    this.#sentCount--;
+    const { prefetch } = this.work;
+    prefetch.roundTripMs = Math.min(prefetch.roundTripMs, now - sentAt);
     const refused = outcome?.refusedIndexes ?? [];
     const error = outcome?.error && KeldaError.fromStatus(outcome.error);
     if (error) this.notices.push({ type: "refused", error });

@@ -1,23 +1,32 @@
-import type {
-  DescMessage,
-  DescMethodStreaming,
-  DescMethodUnary,
-  MessageInitShape,
-  MessageShape,
+import {
+  create,
+  type DescMessage,
+  type DescMethodStreaming,
+  type DescMethodUnary,
+  type MessageInitShape,
+  type MessageShape,
+  toBinary,
 } from "@bufbuild/protobuf";
+import { createContextKey, createContextValues } from "@connectrpc/connect";
 import { KeldaError } from "../errors.js";
 import { blamesNode, fromTransport, silence, streamEnded } from "./failures.js";
 import { Mailbox } from "./mailbox.js";
 import type { Node, Nodes, RequestHeaders } from "./nodes.js";
-import { type Scope, TIMER_MS_MAX } from "./scope.js";
+import type { Patience } from "./patience.js";
+import { countdown, type Scope, TIMER_MS_MAX } from "./scope.js";
 import { authorization, type TokenSource } from "./token.js";
 
 /** How long one node may take to send the first message of a stream. */
 const OPEN_MS_MAX = 10_000;
 /** After so long without an answer, a probe asks whether the node still serves. */
 const DOUBT_MS = 1000;
+/** The slowest link needs about as long for so many bytes as a probe may wait behind them. */
+const LARGE_UPLOAD_BYTES = 64 << 10;
 /** The broker's deadline ends later than the client's, so that a timeout always looks the same. */
 const DEADLINE_GRACE_MS = 1000;
+
+/** The transport calls it whenever bytes of this call have moved. */
+export const ON_BYTES = createContextKey(() => {});
 
 /** A stream that has sent its first message. */
 export interface Stream<T> {
@@ -34,7 +43,11 @@ export class Call {
   readonly #token: string | TokenSource | undefined;
   readonly #headers: RequestHeaders;
   readonly #tls: object | undefined;
-  #silence: ReturnType<typeof setTimeout> | undefined;
+  readonly #context = createContextValues().set(ON_BYTES, () => this.#move());
+  /** When its own bytes have last moved. */
+  #movedAt = Number.NEGATIVE_INFINITY;
+  /** The wait for the next message. */
+  #silence: { start: number; limitMs: number; end(): void } | undefined;
   #doubt: ReturnType<typeof setInterval> | undefined;
 
   constructor(
@@ -53,6 +66,16 @@ export class Call {
     });
   }
 
+  /** When its own bytes have last moved, or those on a slow link to its node. */
+  get movedAt(): number {
+    return Math.max(this.#movedAt, this.node.movedAt);
+  }
+
+  /** Returns the last sign of life for a wait that began at `start`. */
+  aliveAt(start: number): number {
+    return Math.max(this.#movedAt, this.node.aliveAt(start));
+  }
+
   async unary<I extends DescMessage, O extends DescMessage>(
     method: DescMethodUnary<I, O>,
     request: MessageInitShape<I>,
@@ -61,9 +84,21 @@ export class Call {
     const toldMs = Math.ceil(leftMs) + DEADLINE_GRACE_MS;
     // The header has room for eight digits.
     const timeoutMs = toldMs < 1e8 ? toldMs : undefined;
-    this.doubt();
+    const size = () => toBinary(method.input, create(method.input, request)).length;
+    let isLarge: boolean | undefined;
+    this.doubt(() => {
+      isLarge ??= size() >= LARGE_UPLOAD_BYTES;
+      return isLarge;
+    });
     const { signal } = this.#controller;
-    const answer = this.node.transport.unary(method, signal, timeoutMs, this.#headers, request);
+    const answer = this.node.transport.unary(
+      method,
+      signal,
+      timeoutMs,
+      this.#headers,
+      request,
+      this.#context,
+    );
     const { message } = await this.#hear(answer);
     this.scope.abort();
     return message;
@@ -72,9 +107,17 @@ export class Call {
   async stream<I extends DescMessage, O extends DescMessage>(
     method: DescMethodStreaming<I, O>,
     requests: AsyncIterable<MessageInitShape<I>>,
+    patience?: Patience,
   ): Promise<Stream<MessageShape<O>>> {
     const { signal } = this.#controller;
-    const answer = this.node.transport.stream(method, signal, undefined, this.#headers, requests);
+    const answer = this.node.transport.stream(
+      method,
+      signal,
+      undefined,
+      this.#headers,
+      requests,
+      this.#context,
+    );
     const iterator = answer.then(({ message }) => message[Symbol.asyncIterator]());
     const read = async () => {
       const result = await (await iterator).next();
@@ -82,7 +125,7 @@ export class Call {
       return result.value;
     };
     const next = () => this.#hear(read());
-    this.expect(OPEN_MS_MAX);
+    this.expect(OPEN_MS_MAX, patience);
     this.doubt();
     return { call: this, first: await next(), next };
   }
@@ -91,24 +134,44 @@ export class Call {
   serverStream<I extends DescMessage, O extends DescMessage>(
     method: DescMethodStreaming<I, O>,
     request: MessageInitShape<I>,
+    patience?: Patience,
   ): Promise<Stream<MessageShape<O>>> {
     const requests = new Mailbox(request);
     requests.end();
-    return this.stream(method, requests);
+    return this.stream(method, requests, patience);
   }
 
-  /** Fails the call unless a message comes in time. A limit that already runs stays. */
-  expect(limitMs: number): void {
-    if (this.scope.aborted) return;
-    const fail = () => this.fail(silence(this.node.address, limitMs));
-    this.#silence ??= setTimeout(fail, Math.min(limitMs, TIMER_MS_MAX));
+  /** Fails the call after so long without a message or a sign of life. A limit that already runs stays. */
+  expect(usualMs: number, patience?: Patience): void {
+    if (this.scope.aborted || this.#silence) return;
+    const start = performance.now();
+    const factor = patience?.factor(start) ?? 1;
+    const limitMs = Math.min(usualMs * factor, TIMER_MS_MAX);
+    const fail = () => {
+      this.fail(silence(this.node.address, limitMs));
+      patience?.need(2 * factor, performance.now());
+    };
+    const stop = countdown(limitMs, fail, () => this.aliveAt(start));
+    const end = () => {
+      stop();
+      const now = performance.now();
+      if (factor > 1 && now > this.aliveAt(start) + usualMs) patience?.need(factor, now);
+    };
+    this.#silence = { start, limitMs, end };
   }
 
-  /** Until the next message, fails the call if its node stops serving while another one serves. */
-  doubt(): void {
+  /**
+   * Until the next message, fails the call if its node stops serving while another one serves. A large
+   * upload leaves only one node so, since it may hold up the probes of each.
+   */
+  doubt(isLarge: () => boolean = () => false): void {
     if (this.scope.aborted || this.#doubt) return;
+    const { uploads } = this.node;
     const doubt = setInterval(async () => {
+      const factor = uploads.factor(performance.now());
+      if (factor > 1 && isLarge()) return uploads.need(factor, performance.now());
       if ((await this.nodes.isOutdone(this.node, this.#headers)) && this.#doubt === doubt) {
+        if (isLarge()) uploads.need(2 * factor, performance.now());
         this.fail(new KeldaError("UNAVAILABLE", `${this.node.address} has stopped serving`));
       }
     }, DOUBT_MS);
@@ -142,8 +205,15 @@ export class Call {
     }
   }
 
+  #move(): void {
+    const now = performance.now();
+    const wait = this.#silence;
+    // If this process was frozen beyond the limit, the bytes are stale.
+    if (!wait || now < this.aliveAt(wait.start) + wait.limitMs) this.#movedAt = now;
+  }
+
   #heard(): void {
-    clearTimeout(this.#silence);
+    this.#silence?.end();
     clearInterval(this.#doubt);
     this.#silence = undefined;
     this.#doubt = undefined;

@@ -26,6 +26,10 @@ import { authorization, type TokenSource } from "./token.js";
 import { Wait } from "./wait.js";
 
 export const TIMEOUT_MS = 60_000;
+/** The broker gives no call more time. The largest message needs nearly as much on the slowest link. */
+const SLOW_CALL_MS_MAX = 600_000;
+/** After its last byte, a call on a slow link may take so much longer. */
+const SLOW_CALL_GRACE_MS = 10_000;
 
 /** Options of every client. */
 export interface ConnectionOptions {
@@ -41,6 +45,7 @@ export interface ConnectionOptions {
    * so does a member that has never joined. Default 60,000; `Infinity` is allowed. Unless it is set,
    * a following reader and a watch outlast every outage once they have opened. That reader and a
    * member then also wait for a removed grant, and for new credentials from a file or a function.
+   * The default also waits while a slow link carries a large message.
    */
   timeoutMs?: number | undefined;
 }
@@ -89,6 +94,8 @@ export class Channel {
   readonly timeoutMs: number;
   /** How long a following reader or a watch may be without a stream, after its first one. */
   readonly followTimeoutMs: number;
+  /** Only the default timeout waits for a slow link. */
+  readonly hasDefaultTimeout: boolean;
   readonly #mayRenew: boolean;
   readonly #log: Log;
   readonly #pace = { quietUntil: 0 };
@@ -102,6 +109,7 @@ export class Channel {
     this.#token = options.token;
     this.timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
     this.followTimeoutMs = options.timeoutMs ?? Number.POSITIVE_INFINITY;
+    this.hasDefaultTimeout = options.timeoutMs === undefined;
     this.#mayRenew = typeof options.token === "function" || options.hasCertificate === true;
     this.#log = new Log(logger, "a call");
   }
@@ -143,15 +151,19 @@ export class Channel {
   /** Repeats `attempt` until it succeeds, fails for good, or the time is up. */
   async persist<T>(
     attempt: (call: Call, leftMs: number) => Promise<T>,
-    { scope, timeoutMs = this.timeoutMs, backoff = new Backoff(), ...how }: Persistence,
+    { scope, backoff = new Backoff(), ...how }: Persistence,
   ): Promise<T> {
-    const { once, onDoubt, onFailure, outlastsRefusals } = how;
+    const { once, onDoubt, onFailure, outlastsRefusals, timeoutMs = this.timeoutMs } = how;
+    const isDefault = how.timeoutMs === undefined && this.hasDefaultTimeout;
     const deadline = performance.now() + timeoutMs;
     const limit = new Scope(scope);
     let last: KeldaError | undefined;
     let call: Call | undefined;
     const wait = new Wait(this.#log, this.#pace);
-    limit.abortAfter(timeoutMs, () => (!call && last ? last : timedOut(timeoutMs, last)));
+    const late = () => (!call && last ? last : timedOut(timeoutMs, last));
+    const since = () =>
+      (call?.movedAt ?? Number.NEGATIVE_INFINITY) + SLOW_CALL_GRACE_MS - timeoutMs;
+    limit.abortAfter(timeoutMs, late, isDefault ? since : undefined);
     try {
       for (;;) {
         try {
@@ -161,7 +173,8 @@ export class Channel {
           const choice = once ? this.nodes.firstToAnswer(headers) : this.nodes.next(headers);
           const node = await limit.race(choice);
           call = new Call(new Scope(scope), this.nodes, node, this.#token, headers);
-          const result = await limit.race(attempt(call, deadline - performance.now()));
+          const leftMs = isDefault ? SLOW_CALL_MS_MAX : deadline - performance.now();
+          const result = await limit.race(attempt(call, leftMs));
           wait.end();
           return result;
         } catch (thrown) {

@@ -2,8 +2,11 @@ import * as http2 from "node:http2";
 import type { SecureContext } from "node:tls";
 import { createGrpcTransport } from "@connectrpc/connect-node";
 import { invalid } from "../errors.js";
+import { ON_BYTES } from "./call.js";
 import { Node } from "./nodes.js";
+import type { Patience } from "./patience.js";
 import type { TlsSource } from "./tls-files.js";
+import { Traffic } from "./traffic.js";
 
 const MIB = 1 << 20;
 const MESSAGE_BYTES_MAX = 17 * MIB;
@@ -15,9 +18,6 @@ const SESSION_MEMORY_MAX = 512;
 /** Each server should allow so many streams (RFC 9113, 6.5.2). Further ones may wait for ever. */
 const SESSION_STREAMS_MAX = 100;
 const SESSIONS_MAX = 32;
-/** Silence is counted in ticks of a second, so a blocked event loop does not count as silence. */
-const PING_TICKS = 2;
-const DEAD_TICKS = 9;
 
 interface SessionState {
   /** Once the files of TLS have another one, the session closes after its last stream. */
@@ -25,7 +25,7 @@ interface SessionState {
   streams: number;
   /** Those of them that keep the process alive. */
   holders: number;
-  silentTicks: number;
+  traffic: Traffic;
   /** Destroys the socket. The session only ends it, and that waits for a peer that may be dead. */
   socket: AbortController;
 }
@@ -49,8 +49,11 @@ export class Connection {
   #isClosed = false;
   /** That of the call for which Connect is about to ask for a stream. It aborts when the call ends. */
   #signal: AbortSignal | undefined;
+  /** Tells the same call that its bytes have moved. */
+  #onBytes = ON_BYTES.defaultValue;
+  readonly #listeners = new WeakMap<http2.ClientHttp2Stream, () => void>();
 
-  constructor(server: string, tls: TlsSource | undefined) {
+  constructor(server: string, tls: TlsSource | undefined, uploads: Patience) {
     if (tls && server.startsWith("http://")) {
       throw invalid(`${server} is a plain address, but TLS is on: leave out http://`);
     }
@@ -70,11 +73,12 @@ export class Connection {
       interceptors: [
         (next) => (request) => {
           this.#signal = request.signal;
+          this.#onBytes = request.contextValues.get(ON_BYTES);
           return next(request);
         },
       ],
     });
-    this.node = new Node(address, transport, tls);
+    this.node = new Node(address, transport, tls, uploads);
   }
 
   /** Opens a stream for Connect. */
@@ -102,15 +106,16 @@ export class Connection {
       stream.removeAllListeners("readable").resume();
       if (!stream.writableEnded) stream.close(http2.constants.NGHTTP2_CANCEL);
     });
+    this.#listeners.set(stream, this.#onBytes);
+    this.#sessions.get(session)?.traffic.pace(stream, this.#onBytes);
     this.#count(session, path, 1);
     stream.once("close", () => this.#count(session, path, -1));
     return stream;
   }
 
   /** Connect calls it for each chunk of a response. */
-  notifyResponseByteRead({ session }: http2.ClientHttp2Stream): void {
-    const state = this.#sessions.get(session as http2.ClientHttp2Session);
-    if (state) state.silentTicks = 0;
+  notifyResponseByteRead(stream: http2.ClientHttp2Stream): void {
+    this.#listeners.get(stream)?.();
   }
 
   close(): void {
@@ -152,30 +157,21 @@ export class Connection {
   }
 
   #open(): http2.ClientHttp2Session {
-    const state = {
-      context: this.#context,
-      streams: 0,
-      holders: 0,
-      silentTicks: 0,
-      socket: new AbortController(),
-    };
-    const socketOptions = { secureContext: state.context, signal: state.socket.signal };
+    const socket = new AbortController();
+    const socketOptions = { secureContext: this.#context, signal: socket.signal };
     const session = http2.connect(this.authority, {
       ...socketOptions,
       maxSessionMemory: SESSION_MEMORY_MAX,
       settings: { initialWindowSize: STREAM_WINDOW_BYTES, enablePush: false },
     });
+    const traffic = new Traffic(session, this.node.uploads, (at) => {
+      this.node.movedAt = Math.max(this.node.movedAt, at);
+    });
+    const state = { context: this.#context, streams: 0, holders: 0, traffic, socket };
     const keepalive = setInterval(() => {
-      if (session.destroyed || (state.streams === 0 && state.silentTicks < PING_TICKS)) return;
-      state.silentTicks++;
-      if (state.silentTicks >= DEAD_TICKS) {
-        session.destroy(new Error("the node does not answer pings"));
-        state.socket.abort();
-      } else if (state.silentTicks >= PING_TICKS && !session.connecting) {
-        session.ping((error) => {
-          if (!error) state.silentTicks = 0;
-        });
-      }
+      if (session.destroyed || traffic.tick(state.streams > 0)) return;
+      session.destroy(new Error("the node does not answer pings"));
+      socket.abort();
     }, 1000).unref();
     session.once("connect", () => {
       this.node.hasConnected = true;

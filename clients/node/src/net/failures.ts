@@ -1,5 +1,6 @@
 import { Code, ConnectError } from "@connectrpc/connect";
 import { codeName, invalid, KeldaError, readDetails } from "../errors.js";
+import { explain } from "./proxies.js";
 
 /** A node that is cut off knows of no leader while the others have one. */
 const NODE_REASONS = [
@@ -24,12 +25,13 @@ export function fromTransport(thrown: unknown, address: string): KeldaError {
   if (status !== null || /^HTTP \d+$/.test(cause.rawMessage)) {
     const details = readDetails(cause.details.filter((detail) => "type" in detail));
     const code = codeName(Number(status) || cause.code);
-    return new KeldaError(code, cause.rawMessage, { ...details, cause });
+    const message = status === null ? explain(cause.rawMessage) : cause.rawMessage;
+    return new KeldaError(code, message, { ...details, cause });
   }
   if (cause.rawMessage.startsWith("serialize binary")) return invalid(cause.rawMessage);
   // Connect gives a broken connection any of several codes.
   const code = cause.code === Code.DeadlineExceeded ? "DEADLINE_EXCEEDED" : "UNAVAILABLE";
-  return new KeldaError(code, `${address}: ${cause.rawMessage}`, { cause });
+  return new KeldaError(code, `${address}: ${explain(cause.rawMessage)}`, { cause });
 }
 
 export function silence(address: string, afterMs: number): KeldaError {

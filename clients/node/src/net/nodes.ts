@@ -2,6 +2,7 @@ import type { Transport } from "@connectrpc/connect";
 import { invalid, KeldaError } from "../errors.js";
 import { ClusterService } from "../gen/kelda/v1/cluster_service_pb.js";
 import { blamesNode, fromTransport, isUnverified, silence } from "./failures.js";
+import { Patience } from "./patience.js";
 import { Scope } from "./scope.js";
 
 const PROBE_MS_MAX = 3000;
@@ -9,6 +10,8 @@ const PROBE_MS_MAX = 3000;
 const SLOW_PROBE_MS_MAX = 8000;
 /** While some node serves, the others are probed at most this often. */
 const PROBE_INTERVAL_MS = 1000;
+/** The bytes may be those of other streams, so they extend a wait by at most this. */
+const EXTENSION_MS_MAX = 100_000;
 
 export type RequestHeaders = Record<string, string>;
 
@@ -22,6 +25,8 @@ export class Node {
   probedAt = Number.NEGATIVE_INFINITY;
   /** When it has last answered a probe within the usual limit. */
   quickAt = Number.NEGATIVE_INFINITY;
+  /** When a slow link to it was last seen at work. A browser does not tell. */
+  movedAt = Number.NEGATIVE_INFINITY;
   #probe: Promise<Finding> | undefined;
 
   constructor(
@@ -29,7 +34,14 @@ export class Node {
     readonly transport: Transport,
     /** Returns another object once the files of TLS have changed. */
     readonly tls?: (refused: boolean) => object,
+    /** Whether large uploads have met silence. The nodes of a client share it, as they do their link. */
+    readonly uploads = new Patience(),
   ) {}
+
+  /** Returns the last sign of life for a wait that began at `start`. */
+  aliveAt(start: number): number {
+    return Math.max(start, Math.min(this.movedAt, start + EXTENSION_MS_MAX));
+  }
 
   /** Asks for the status. Callers share a probe that is under way. */
   probe(parent: Scope, headers: RequestHeaders, limitMs: number): Promise<Finding> {
@@ -51,7 +63,12 @@ export class Node {
     if (!this.hasConnected) this.tls?.(true);
     const controller = new AbortController();
     scope.onAbort(() => controller.abort());
-    scope.abortAfter(limitMs, () => silence(this.address, limitMs));
+    const start = performance.now();
+    scope.abortAfter(
+      limitMs,
+      () => silence(this.address, limitMs),
+      () => this.aliveAt(start),
+    );
     try {
       const method = ClusterService.method.getStatus;
       const answer = this.transport.unary(method, controller.signal, undefined, headers, {});
@@ -76,6 +93,11 @@ export class Nodes {
     private readonly scope: Scope,
   ) {
     if (all.length === 0) throw invalid("servers must have at least one address");
+  }
+
+  /** When a slow link was last seen at work. */
+  get movedAt(): number {
+    return Math.max(...this.all.map((node) => node.movedAt));
   }
 
   /** Returns the ready nodes in turn. If none is known, it returns the first that answers. */

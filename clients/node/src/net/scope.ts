@@ -40,10 +40,10 @@ export class Scope {
     this.#watchers.clear();
   }
 
-  abortAfter(delayMs: number, reason: () => unknown): void {
-    if (delayMs > TIMER_MS_MAX) return;
-    const timer = setTimeout(() => this.abort(reason()), delayMs);
-    this.onAbort(() => clearTimeout(timer));
+  /** See {@link countdown}. */
+  abortAfter(delayMs: number, reason: () => unknown, since?: () => number): void {
+    if (delayMs <= TIMER_MS_MAX)
+      this.onAbort(countdown(delayMs, () => this.abort(reason()), since));
   }
 
   /** Calls `watcher` at the abort, or now if that is past. Returns a function that removes it. */
@@ -69,6 +69,20 @@ export class Scope {
     });
     await this.race(elapsed).finally(() => clearTimeout(timer));
   }
+}
+
+/**
+ * Calls `fire` after a delay, which counts from the last progress if `since` tells that. Returns a
+ * function that stops it.
+ */
+export function countdown(delayMs: number, fire: () => void, since?: () => number): () => void {
+  const check = () => {
+    const leftMs = since ? since() + delayMs - performance.now() : 0;
+    if (leftMs >= 1) timer = setTimeout(check, leftMs);
+    else fire();
+  };
+  let timer = setTimeout(check, delayMs);
+  return () => clearTimeout(timer);
 }
 
 /** A promise that is resolved from outside. */

@@ -20,6 +20,8 @@ export class Batch {
   readonly watched: number[] = [];
   /** How many times it was put on a stream. */
   sends = 0;
+  /** How many streams were cut while they carried nothing else. */
+  cuts = 0;
   firstSentAt = 0;
   /** Its first record could have gone to another partition. */
   isSticky = false;

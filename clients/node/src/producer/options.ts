@@ -29,7 +29,8 @@ export interface ProducerOptions extends CallOptions {
   bufferBytes?: number | undefined;
   /**
    * Milliseconds that a record may be on its way, with all repeats. They begin anew whenever a
-   * quota slows the producer. Default 120,000; at most 12 hours.
+   * quota slows the producer. Default 120,000; at most 12 hours. The default also begins anew with
+   * each ack of the oldest batch, so a backlog may take as long as the link needs.
    */
   deliveryTimeoutMs?: number | undefined;
   /** Keeps the process alive until the close. By default, only records without a result do. */
@@ -67,5 +68,6 @@ export function producerSettings(options: ProducerOptions) {
     batchBytes: given.batchBytes ?? 256 << 10,
     bufferBytes: given.bufferBytes ?? 16 << 20,
     deliveryTimeoutMs: Math.min(given.deliveryTimeoutMs ?? 120_000, DELIVERY_TIMEOUT_MS_MAX),
+    renewsWithAcks: given.deliveryTimeoutMs === undefined,
   };
 }

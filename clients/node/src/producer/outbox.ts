@@ -33,6 +33,8 @@ export interface OutboxOptions {
   /** Without it, a batch fills until those that were sent before its birth have their acks. */
   lingerMs?: number | undefined;
   deliveryTimeoutMs: number;
+  /** Each ack of the oldest batch lets the delivery timeouts begin anew. */
+  renewsWithAcks?: boolean;
 }
 
 /**
@@ -51,6 +53,10 @@ export class Outbox {
   bytes = 0;
   /** Is called when a batch gets its first caller who waits for a result. */
   onWatch = () => {};
+  /** The bytes under way, and those of a batch, that the way to the broker takes. */
+  passing = { bytes: Number.POSITIVE_INFINITY, batchBytes: Number.POSITIVE_INFINITY };
+  /** When an ack has last renewed the delivery timeouts. */
+  progressedAt = Number.NEGATIVE_INFINITY;
   /** Batches without a sequence, oldest first. */
   #queue: Batch[] = [];
   /** By partition, the batch of the queue that still takes records. */
@@ -86,6 +92,11 @@ export class Outbox {
     return this.#inFlight.size;
   }
 
+  /** By correlation id, the batches whose acks the stream owes. */
+  get flying(): ReadonlyMap<bigint, Batch> {
+    return this.#inFlight;
+  }
+
   /** The number of records without a result. */
   get records(): number {
     return this.batches().reduce((sum, batch) => sum + batch.writer.count, 0);
@@ -97,7 +108,8 @@ export class Outbox {
 
   /** Adds a record whose encoded size is `size`. */
   add(record: NewRecord, size: number, wanted: number | undefined, now: number): BatchDelivery {
-    const { partitionCount, batchBytes, batchRecords } = this.options;
+    const { partitionCount, batchRecords } = this.options;
+    const batchBytes = Math.min(this.options.batchBytes, this.passing.batchBytes);
     const { key } = record;
     const fixed = wanted ?? (key === undefined ? undefined : partitionForKey(key, partitionCount));
     if (fixed === undefined) this.#endLongStay(now);
@@ -132,6 +144,7 @@ export class Outbox {
   /** Returns the next batch for the stream with its correlation id: repeats first, in order. */
   next(window: number, now: number): [bigint, Batch] | undefined {
     if (this.#inFlight.size >= window) return undefined;
+    if (sizeOf(this.#inFlight.values()) >= this.passing.bytes) return undefined;
     const batch = this.#sent[this.#inFlight.size] ?? this.#admit(now);
     if (!batch) return undefined;
     batch.sends++;
@@ -140,8 +153,11 @@ export class Outbox {
   }
 
   /** Takes a positive ack. */
-  acknowledge(correlationId: bigint, baseOffset: bigint): void {
+  acknowledge(correlationId: bigint, baseOffset: bigint, now = 0): void {
+    // The acks of other partitions must not keep a batch waiting for ever.
+    const isOldest = this.#inFlight.get(correlationId) === this.#sent[0];
     const batch = this.#take(correlationId);
+    if (batch && isOldest && this.options.renewsWithAcks) this.progressedAt = now;
     if (batch) this.#settle(batch, baseOffset);
     this.#caution = Math.max(this.#caution - 1, 0);
     this.#mend();
@@ -261,8 +277,9 @@ export class Outbox {
 
   #hasRoom(): boolean {
     if (this.#isRewound || !this.#sent.every((it) => this.#staysRecent(it))) return false;
-    const bytes = this.#sent.reduce((sum, batch) => sum + batch.writer.size, 0);
-    return !this.#hasHole && (this.#sent.length < LARGE_BATCHES_MAX || bytes < SMALL_BATCHES_BYTES);
+    const bytes = sizeOf(this.#sent);
+    if (this.#hasHole || bytes >= this.passing.bytes) return false;
+    return this.#sent.length < LARGE_BATCHES_MAX || bytes < SMALL_BATCHES_BYTES;
   }
 
   /** The oldest batch that waits for no ack of its partition. No later open one is due before it. */
@@ -346,8 +363,14 @@ export class Outbox {
 
   #expiresAt({ bornAt, sends }: Batch): number {
     const since = sends > RENEWED_SENDS_MAX ? bornAt : Math.max(bornAt, this.#renewedAt);
-    return since + this.options.deliveryTimeoutMs;
+    return Math.max(since, this.progressedAt) + this.options.deliveryTimeoutMs;
   }
+}
+
+function sizeOf(batches: Iterable<Batch>): number {
+  let bytes = 0;
+  for (const batch of batches) bytes += batch.writer.size;
+  return bytes;
 }
 
 function abandoned(cause: KeldaError): KeldaError {

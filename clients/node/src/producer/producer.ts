@@ -47,7 +47,7 @@ export class Producer implements AsyncDisposable {
   readonly #horizon: Horizon;
   #limits: Limits;
   readonly #bufferBytes: number;
-  readonly #tracing: Tracing | undefined;
+  readonly #tracing: Tracing;
   readonly #waiters = new Set<Waiter>();
   /** Settles when all records that wait now are taken or refused. */
   #admitted: Promise<unknown> = Promise.resolve();
@@ -60,7 +60,7 @@ export class Producer implements AsyncDisposable {
     link: Link,
     options: ProducerSettings,
     log: Log,
-    tracing: Tracing | undefined,
+    tracing: Tracing,
   ) {
     const { limits, partitionCount, topicId } = link;
     this.topic = hello.topic ?? "";
@@ -151,9 +151,7 @@ export class Producer implements AsyncDisposable {
     if (this.#closing) throw new KeldaError("FAILED_PRECONDITION", "the producer is closed");
     this.#scope.throwIfAborted();
     signal?.throwIfAborted();
-    const traced = this.#tracing?.send(this.topic, timed, this.#limits.recordHeadersMax) ?? {
-      record: timed,
-    };
+    const traced = this.#tracing.send(this.topic, timed, this.#limits.recordHeadersMax);
     try {
       const delivery = this.#take(traced, partition, this.#waiters.size === 0);
       return delivery ?? (await this.#wait(signal, () => this.#take(traced, partition, true)));
@@ -178,7 +176,8 @@ export class Producer implements AsyncDisposable {
 
   /**
    * Flushes and ends the producer. The records that are left at the deadline, or when the signal
-   * aborts, fail with CANCELLED. The default of `timeoutMs` is the delivery timeout.
+   * aborts, fail with CANCELLED. The default of `timeoutMs` is the delivery timeout, and begins
+   * anew with that.
    *
    * @throws KeldaError DEADLINE_EXCEEDED at the deadline, otherwise as {@link Producer.flush} does.
    */
@@ -194,10 +193,12 @@ export class Producer implements AsyncDisposable {
     return this.close();
   }
 
-  async #close({ signal, timeoutMs = this.#outbox.options.deliveryTimeoutMs }: CallOptions) {
+  async #close(options: CallOptions) {
+    const { signal, timeoutMs = this.#outbox.options.deliveryTimeoutMs } = options;
+    const since = options.timeoutMs === undefined ? () => this.#outbox.progressedAt : undefined;
     const limit = new Scope(undefined, signal);
     const message = `the producer could not send all records within ${timeoutMs} ms`;
-    limit.abortAfter(timeoutMs, () => new KeldaError("DEADLINE_EXCEEDED", message));
+    limit.abortAfter(timeoutMs, () => new KeldaError("DEADLINE_EXCEEDED", message), since);
     try {
       await limit.race(this.flush());
     } finally {

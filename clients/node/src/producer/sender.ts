@@ -6,13 +6,20 @@ import type { Log } from "../log.js";
 import { Backoff } from "../net/backoff.js";
 import type { Call } from "../net/call.js";
 import type { Channel } from "../net/channel.js";
+import { Patience } from "../net/patience.js";
+import { isCut } from "../net/proxies.js";
 import { Deferred, type Scope, TIMER_MS_MAX } from "../net/scope.js";
 import { QuotaWait, Wait } from "../net/wait.js";
 import { type Hello, type Link, openLink, type TopicShape } from "./link.js";
 import type { Outbox } from "./outbox.js";
+import { Throughput } from "./throughput.js";
 
 /** A stream that owes acks and says nothing for so long is given up. */
 const SILENCE_MS_MAX = 10_000;
+/** A batch that so many streams could not carry alone exceeds the limit of a proxy. */
+const CUTS_MAX = 4;
+/** A stream that has lived so long has worked, although a proxy may cut it for being idle. */
+const LIVED_MS = 2000;
 const GIVEN_UP = new KeldaError("ABORTED", "the session needs a new stream", { retryable: true });
 /** The broker repeats its notice of a quota at least once a second, and tells the time only in an ack. */
 const THROTTLE_NOTICE_MS = 500;
@@ -39,6 +46,8 @@ export interface SenderParts {
 /** Moves the batches of an outbox over one stream after another. */
 export class Sender {
   readonly #backoff = new Backoff();
+  readonly #patience = new Patience();
+  readonly #throughput = new Throughput();
   readonly #wait: Wait;
   readonly #quotaWait: QuotaWait;
   #link: Link | undefined;
@@ -60,6 +69,7 @@ export class Sender {
     this.#quotaWait = new QuotaWait(log);
     // Only the timer keeps the process alive, and it runs only while there are records.
     scope.isBackground = true;
+    outbox.passing = this.#throughput;
     outbox.onWatch = () => void this.#timer?.ref();
     scope.onAbort((reason) => {
       clearTimeout(this.#timer);
@@ -152,7 +162,9 @@ export class Sender {
   /** Uses a stream until it fails. */
   async #serve(link: Link): Promise<KeldaError> {
     const { outbox } = this.parts;
+    const start = performance.now();
     this.#link = link;
+    this.#throughput.connect();
     try {
       for (;;) {
         this.#pump();
@@ -165,9 +177,24 @@ export class Sender {
       const error = asKeldaError(thrown);
       link.stream.call.fail(error);
       this.#link = undefined;
+      if (outbox.bytes === 0 && performance.now() > start + LIVED_MS) this.#backoff.reset();
+      if (isCut(error)) this.#noteCut(error);
       outbox.restart();
       this.#timer?.ref();
       return error;
+    }
+  }
+
+  /** Makes the next stream send less, so that an ack comes before the proxy's limit. */
+  #noteCut({ code, message, cause }: KeldaError): void {
+    const { outbox } = this.parts;
+    const [first] = outbox.flying;
+    if (!first) return;
+    const isAlone = outbox.inFlight === 1 && this.#throughput.ackedBytes === 0;
+    this.#throughput.cut();
+    const [correlationId, batch] = first;
+    if (isAlone && batch.writer.size > this.#throughput.batchBytes && ++batch.cuts >= CUTS_MAX) {
+      outbox.refuse(correlationId, new KeldaError(code, message, { cause, retryable: false }));
     }
   }
 
@@ -190,7 +217,9 @@ export class Sender {
     }
     const baseOffset = result.value?.partitions[0]?.baseOffset;
     if (baseOffset === undefined) throw protocolError("an ack has no offset");
-    outbox.acknowledge(correlationId, baseOffset);
+    const now = performance.now();
+    this.#throughput.ack(outbox.flying.get(correlationId)?.writer.size ?? 0, now);
+    outbox.acknowledge(correlationId, baseOffset, now);
     this.#backoff.reset();
     this.#wait.end();
     this.#failure = undefined;
@@ -245,8 +274,11 @@ export class Sender {
       requests.push({ message: { case: "append", value } });
     }
     if (outbox.inFlight > 0) {
-      stream.call.expect(SILENCE_MS_MAX);
-      stream.call.doubt();
+      stream.call.expect(SILENCE_MS_MAX, this.#patience);
+      // The link has lately carried as much as a smaller batch, so that cannot explain a silence.
+      stream.call.doubt(() =>
+        [...outbox.flying.values()].some((it) => it.writer.size > this.#throughput.bytes),
+      );
     }
   }
 

@@ -25,6 +25,7 @@ import { Backoff } from "../net/backoff.js";
 import type { Call, Stream } from "../net/call.js";
 import type { Channel } from "../net/channel.js";
 import { isRefusal } from "../net/failures.js";
+import { Patience } from "../net/patience.js";
 import { Scope } from "../net/scope.js";
 import { QuotaWait, Wait } from "../net/wait.js";
 import { Position, START, type Start, startPosition } from "../position.js";
@@ -33,6 +34,7 @@ import { Progress, type Unpack } from "./progress.js";
 
 const HEARTBEAT_MS = 2000;
 const SILENT_INTERVALS_MAX = 3;
+const SLOW_MESSAGE_BYTES = 64 << 10;
 const CLOSED = new KeldaError("CANCELLED", "the reader is closed");
 
 /** A reader is `waiting` while it has a stream, and all records so far are taken. */
@@ -83,6 +85,7 @@ const RULES: Rules<ReaderOptions> = {
  */
 export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
   readonly #backoff = new Backoff();
+  readonly #patience = new Patience();
   readonly #progress: Progress;
   readonly #request: ConsumeRequest;
   readonly #scope: Scope;
@@ -204,7 +207,7 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
         let message: ConsumeResponse;
         this.#observer?.("waiting", this.#progress);
         try {
-          stream.call.expect(this.#silenceMsMax);
+          stream.call.expect(this.#silenceMsMax, this.#patience);
           message = await stream.next();
         } catch (thrown) {
           this.#observer?.("disconnected", this.#progress);
@@ -279,7 +282,10 @@ export class Reader implements AsyncIterable<ConsumedRecord>, Disposable {
   }
 
   async #open(request: ConsumeRequest): Promise<Stream<ConsumeResponse>> {
-    const attempt = (call: Call) => call.serverStream(ConsumeService.method.consume, request);
+    // One timeout may be that of a frozen node.
+    const messageBytesMax = this.#patience.factor(performance.now()) > 2 ? SLOW_MESSAGE_BYTES : 0;
+    const attempt = (call: Call) =>
+      call.serverStream(ConsumeService.method.consume, { ...request, messageBytesMax });
     const stream = await this.#channel.persist(attempt, this.#persistence);
     const { event } = stream.first;
     if (event.case !== "started" || event.value.heartbeatIntervalMs <= 0) {

@@ -90,8 +90,10 @@ export class Table implements Iterable<ConsumedRecord>, Disposable {
     const { signal, timeoutMs = this.#channel.timeoutMs } = settings;
     const limit = new Scope(this.#scope, signal);
     const message = `the table of ${this.#topic} has not caught up within ${timeoutMs} ms`;
-    limit.abortAfter(timeoutMs, () => new KeldaError("DEADLINE_EXCEEDED", message));
-    await this.#sync(limit, timeoutMs).finally(() => limit.abort());
+    const isDefault = settings.timeoutMs === undefined && this.#channel.hasDefaultTimeout;
+    const since = isDefault ? () => this.#channel.nodes.movedAt : undefined;
+    limit.abortAfter(timeoutMs, () => new KeldaError("DEADLINE_EXCEEDED", message), since);
+    await this.#sync(limit, settings.timeoutMs).finally(() => limit.abort());
   }
 
   /** Ends its stream. */
@@ -135,7 +137,7 @@ export class Table implements Iterable<ConsumedRecord>, Disposable {
     for (const waiter of this.#waiters) waiter();
   }
 
-  async #sync(scope: Scope, timeoutMs: number): Promise<void> {
+  async #sync(scope: Scope, timeoutMs: number | undefined): Promise<void> {
     const request = { topic: this.#topic, position: startPosition("latest") };
     for (;;) {
       const rows = this.#rows;

@@ -4,6 +4,7 @@ import { Log } from "../log.js";
 import { Backoff } from "../net/backoff.js";
 import type { Call } from "../net/call.js";
 import type { Channel } from "../net/channel.js";
+import { Patience } from "../net/patience.js";
 import { Scope } from "../net/scope.js";
 import { Wait } from "../net/wait.js";
 import { type Entry, toEntry } from "./entry.js";
@@ -25,13 +26,14 @@ export async function* watch(
 ): AsyncGenerator<WatchEvent, void> {
   const scope = new Scope(channel.scope, signal);
   const backoff = new Backoff();
+  const patience = new Patience();
   const wait = new Wait(new Log(channel.logger, `watch of ${topic}`));
   const first = { scope, backoff, onFailure: (error: KeldaError) => wait.note(error) };
   const later = { ...first, timeoutMs: channel.followTimeoutMs, outlastsRefusals: true };
   let resumeToken = "";
   let isCurrent = false;
   const open = (call: Call) =>
-    call.serverStream(TableService.method.watchKeys, { topic, keys, resumeToken });
+    call.serverStream(TableService.method.watchKeys, { topic, keys, resumeToken }, patience);
   try {
     let stream = await channel.persist(open, first);
     for (let message = stream.first; ;) {
@@ -43,7 +45,7 @@ export async function* watch(
       if (message.current && !isCurrent) yield { type: "current" };
       isCurrent ||= message.current;
       try {
-        stream.call.expect(SILENCE_MS_MAX);
+        stream.call.expect(SILENCE_MS_MAX, patience);
         message = await stream.next();
         backoff.reset();
         wait.end();

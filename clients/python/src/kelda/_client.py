@@ -19,6 +19,7 @@ from kelda._net import address
 from kelda._net.credentials import Credentials, File, Tls
 from kelda._net.nodes import CLIENT_VERSION
 from kelda._net.process import PROCESS
+from kelda._net.silence import Default
 from kelda._net.transport import DEFAULT_TIMEOUT, Transport
 from kelda._position import Position, Start, start_position
 from kelda._producer.producer import Producer
@@ -61,6 +62,7 @@ class Client:
         timeout: Seconds for all attempts of one call. A reader tries so long to open a stream, and a member
             to join. Unless you give it, a following reader that has opened waits for ever, and so does a
             running member or following reader whose grant is removed or whose renewable credentials fail.
+            The default also waits while a slow link carries a large message.
 
     Raises:
         kelda.errors.InvalidArgumentError: An argument is not valid.
@@ -148,7 +150,7 @@ class Client:
         linger: float | None = None,
         batch_bytes: int = 512 << 10,
         buffer_bytes: int = 32 << 20,
-        delivery_timeout: float = 120.0,
+        delivery_timeout: float = Default(120.0),
     ) -> Producer:
         """Returns a producer. The opening raises `kelda.errors.UnknownTopicError` if the topic is missing.
 
@@ -160,7 +162,8 @@ class Client:
             batch_bytes: Size of a full batch before compression, at most the limit of the topic.
             buffer_bytes: `send` waits while the records without a result have this size.
             delivery_timeout: Seconds until a record without an ack fails, at most 12 hours. They start again
-                whenever the broker says that a quota slows the producer.
+                whenever the broker says that a quota slows the producer. The default also starts again
+                with each ack of the oldest batch, so a backlog may take as long as the link needs.
         """
         return Producer(
             self._transport,

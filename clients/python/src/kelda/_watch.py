@@ -3,11 +3,11 @@
 import asyncio
 from collections.abc import AsyncIterator
 from functools import partial
-from time import monotonic
 
 from kelda._log import Wait
 from kelda._net.backoff import Backoff
 from kelda._net.nodes import Node
+from kelda._net.silence import Patience
 from kelda._net.stream import Stream
 from kelda._net.transport import Transport
 from kelda.errors import KeldaError
@@ -22,6 +22,7 @@ _SILENCE_MAX = 3 * _REQUEST.heartbeat_interval_ms / 1000
 async def watch(transport: Transport) -> AsyncIterator[WatchClusterResponse]:
     """Yields whole states and changes, across streams."""
     backoff, wait, timeout = Backoff(), Wait("the watch of the cluster"), transport.timeout
+    slowness = Patience()
     while True:
         stream, message = await transport.repeat(
             partial(_open, transport), backoff, wait=wait, timeout=timeout
@@ -40,9 +41,7 @@ async def watch(transport: Transport) -> AsyncIterator[WatchClusterResponse]:
                 if not message.HasField("state"):
                     backoff.reset()
                     wait.succeeded()
-                if (following := await stream.receive(monotonic() + _SILENCE_MAX)) is None:
-                    raise stream.silent()
-                message = following
+                message = await stream.expect(_SILENCE_MAX, slowness)
         except KeldaError as error:
             if (pause := backoff.pause(error, timeout)) is None:
                 raise

@@ -7,6 +7,7 @@ from kelda._log import Wait, Warnings, logger
 from kelda._member.session import Session
 from kelda._net.backoff import REFUSAL_PAUSE, Backoff
 from kelda._net.nodes import Node
+from kelda._net.silence import Silence
 from kelda._net.stream import Stream
 from kelda._net.transport import Transport
 from kelda._net.wakeup import Wakeup
@@ -24,9 +25,12 @@ _HURRIED_PAUSE = 0.2
 class Link:
     """Opens streams, and gives their messages to the session."""
 
+    # That of the last stream.
+    silence: Silence
+
     def __init__(self, transport: Transport, session: Session, *, is_patient: bool) -> None:
         self.stream: SubscribeStream | None = None
-        self.heartbeat_interval = self.silence_max = self.heard_at = 0.0
+        self.heartbeat_interval = self.silence_max = 0.0
         self.error: KeldaError | None = None
         # Ends a pause.
         self.hurry = Wakeup()
@@ -78,7 +82,7 @@ class Link:
 
     def take(self, message: SubscribeResponse, now: float) -> None:
         """Takes a message of the stream."""
-        self.heard_at = now
+        self.silence.heard(now)
         if message.HasField("drain"):
             self._drain = message.drain.retry_after_ms / 1000
         elif not message.HasField("assign"):
@@ -107,5 +111,5 @@ class Link:
         self.stream = stream
         self.heartbeat_interval = first.welcome.heartbeat_interval_ms / 1000
         self.silence_max = first.welcome.silence_ms_max / 1000
-        self.heard_at, self._drain = monotonic(), 0.0
-        self._session.take(first, self.heard_at)
+        self.silence, self._drain = Silence(node.traffic, self.silence_max, monotonic()), 0.0
+        self._session.take(first, self.silence.heard_at)

@@ -178,8 +178,8 @@ class Member(Resource):
             now = monotonic()
             # Before the poll: if this process was frozen, a message is stale, and another member may own the
             # records by now.
-            if now >= link.heard_at + link.silence_max:
-                raise stream.silent()
+            if link.silence.is_over(now):
+                raise stream.node.silent()
             if self._work.needs_rewind:
                 raise UnavailableError("a handler has stopped, and its record must be read again")
             if (message := stream.poll()) is not None:
@@ -197,12 +197,14 @@ class Member(Resource):
                 heartbeat_at = now + link.heartbeat_interval * 3 / 4
                 if stream.is_drained:
                     stream.send(SubscribeRequest(heartbeat=MemberHeartbeat()))
-            await self._wakeup.wait(min(tick_at, heartbeat_at, link.heard_at + link.silence_max))
+            await self._wakeup.wait(min(tick_at, heartbeat_at, link.silence.next_at(now)))
 
     async def _reconnect(self, error: KeldaError) -> None:
         """Opens the next stream. A member that has finished may return without one."""
         session, work = self._session, self._work
-        lost_at = self._link.heard_at + (session.hello.session_timeout_ms or _SESSION_TIMEOUT_MS) / 1000
+        lost_at = (
+            self._link.silence.heard_at + (session.hello.session_timeout_ms or _SESSION_TIMEOUT_MS) / 1000
+        )
         deadline, idle_at = monotonic() + self._reconnect_timeout, math.inf
         opening = asyncio.create_task(self._link.resume(error))
         opening.add_done_callback(self._wakeup.set)

@@ -26,6 +26,8 @@ from kelda.v1.subscribe_pb2 import (
 
 # Most commits and settles under way. Further verdicts gather meanwhile, and go in one message.
 _UNCONFIRMED_MAX = 4
+# On a long link, the credit would otherwise wait for confirms, which come behind the records.
+_FAR_UNCONFIRMED_MAX = 64
 # Seconds before the repeat of a commit that the broker could not check, and for all repeats after a stop.
 _REPEAT_PAUSE = 0.5
 _REPEATS_TIMEOUT = 10.0
@@ -45,8 +47,9 @@ class Session:
         self._throttles: dict[tuple[int, int], Warnings] = defaultdict(lambda: Warnings(1))
         self._overrides: set[tuple[str, str, str]] = set()
         self._unconfirmed: deque[SubscribeRequest] = deque()
-        # How many of them were sent on this stream.
-        self._sent = 0
+        # When those of them went out that were sent on this stream.
+        self._sent_at: deque[float] = deque()
+        self._now = 0.0
         self._correlation_id = 0
         self._repeat_until = math.inf
 
@@ -90,6 +93,7 @@ class Session:
 
         Call it before `Work.start`. Returns when it has more to do.
         """
+        self._now = now
         if self.work.is_stopped and not (self.work.running or self.work.results):
             # The member is about to leave, which releases all records. Before that, they could come back.
             self._repeat_until = min(self._repeat_until, now + _REPEATS_TIMEOUT)
@@ -98,17 +102,19 @@ class Session:
 
     def message(self) -> SubscribeRequest | None:
         """Returns the next message for the stream."""
-        if self._sent == len(self._unconfirmed) and self._has_verdicts():
-            if len(self._unconfirmed) >= _UNCONFIRMED_MAX:
+        if len(self._sent_at) == len(self._unconfirmed) and self._has_verdicts():
+            if len(self._unconfirmed) >= (
+                _FAR_UNCONFIRMED_MAX if self.work.pace.is_far else _UNCONFIRMED_MAX
+            ):
                 # A partition is given up only after its commit. Credit passes commits, which replace each
                 # other, but not settlements, which would pile up.
                 return self._credit() if self._is_log else None
             if self._gathers_acks():
                 return None
             self._unconfirmed.append(self._seal())
-        if self._sent < len(self._unconfirmed):
-            self._sent += 1
-            return self._unconfirmed[self._sent - 1]
+        if (sent := len(self._sent_at)) < len(self._unconfirmed):
+            self._sent_at.append(self._now)
+            return self._unconfirmed[sent]
         if revoked := self.work.partitions.take_revoked(self.work.keeps):
             return SubscribeRequest(revoke_done=SubscribeRevokeDone(partitions=revoked))
         return self._credit()
@@ -156,7 +162,8 @@ class Session:
         self.work.needs_rewind = False
         self.work.leases.lease_ms = welcome.config.lease_ms
         self._credits.reset()
-        self._sent = 0
+        self._sent_at.clear()
+        self.work.pace.round_trip = math.inf
         self.hello.resume_token = welcome.resume_token
         for override in welcome.overrides:
             self._tell(override)
@@ -173,7 +180,7 @@ class Session:
         logger.warning(text, self.hello.group, *(it.replace("\r", " ").replace("\n", " ") for it in values))
 
     def _records(self, message: group_pb2.GroupRecords, now: float) -> None:
-        self._credits.spend(message.credit)
+        self._credits.spend(message.credit, now)
         self.hello.last_lease_id = max(self.hello.last_lease_id, message.lease_id)
         place = (message.topic, message.partition)
         is_by_key = self.hello.mode == group_pb2.GROUP_MODE_QUEUE_BY_KEY
@@ -194,12 +201,12 @@ class Session:
                 self.work.backlog.push(job)
 
     def _confirm(self, confirm: SubscribeConfirm, now: float) -> None:
-        if not self._sent:
+        if not self._sent_at:
             raise protocol_error("a confirm answers nothing")
         request = self._unconfirmed.popleft()
         if confirm.correlation_id != (request.commit if self._is_log else request.settle).correlation_id:
             raise protocol_error("a confirm is out of order")
-        self._sent -= 1
+        self.work.pace.round_trip = min(self.work.pace.round_trip, now - self._sent_at.popleft())
         refused = list(confirm.outcome.refused_indexes)
         for index, settlement in enumerate(request.settle.settlements):
             self.work.leases.confirm(settlement, now, is_refused=index in refused)

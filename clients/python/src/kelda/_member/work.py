@@ -15,7 +15,7 @@ from kelda._member.call import Call
 from kelda._member.callbacks import Callbacks
 from kelda._member.handler import NackError, RejectError
 from kelda._member.leases import Leases
-from kelda._member.pace import WAIT_MAX, Pace
+from kelda._member.pace import Pace
 from kelda._member.partitions import Partitions
 from kelda._member.program import UnfitHandlerError
 from kelda._member.results import Results
@@ -61,7 +61,7 @@ class Work:
         self._group = group
         self._settings = settings
         self._is_log = is_log
-        self._pace = Pace(settings.concurrency)
+        self.pace = Pace(settings.concurrency)
         self._overdue: set[Call] = set()
         self._failures, self._hangs = Warnings(), Warnings()
 
@@ -71,7 +71,7 @@ class Work:
         if self.is_stopped or len(self._overdue) >= settings.concurrency or self.results.is_full:
             return 0, 0
         idle = (settings.concurrency - len(self.running)) * settings.batch_records
-        return idle, self._pace.prefetch if settings.prefetch is None else settings.prefetch
+        return idle, self.pace.prefetch if settings.prefetch is None else settings.prefetch
 
     def stop(self) -> None:
         """Starts no more handlers, and asks the running ones to stop."""
@@ -179,7 +179,7 @@ class Work:
 
     def _hold(self, call: Call, now: float) -> None:
         self.partitions.finish(call.jobs[-1], is_done=False)
-        self._pace.note(now - call.started_at, len(call.jobs))
+        self.pace.note(now - call.started_at, len(call.jobs))
         self.results.push(call)
         if self.results.has_failed:
             self.abandon_results()
@@ -206,9 +206,9 @@ class Work:
 
     def _settle(self, call: Call, error: BaseException | None, now: float) -> None:
         if error is None:
-            self._pace.note(now - call.started_at, len(call.jobs))
+            self.pace.note(now - call.started_at, len(call.jobs))
         else:
-            self._pace.fail()
+            self.pace.fail()
             self._log(call, error)
         verdict = ACK if error is None else judge(call, error)
         for job in call.jobs:
@@ -256,9 +256,9 @@ class Work:
         if self._settings.prefetch is not None or (oldest := self.backlog.next) is None:
             return math.inf
         # Credit from before a stall still brings records.
-        due_at = now if self._pace.is_stalled else oldest.received_at + WAIT_MAX
+        due_at = now if self.pace.is_stalled else oldest.received_at + self.pace.wait_max
         if now < due_at or not self._is_busy():
             return due_at
-        self._pace.stall()
+        self.pace.stall()
         self.leases.release(lambda _: True)
         return math.inf

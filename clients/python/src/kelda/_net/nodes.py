@@ -13,10 +13,13 @@ from google.rpc.status_pb2 import Status
 from grpc import StatusCode
 
 from kelda import errors
+from kelda._net import proxies
 from kelda._net.credentials import Credentials, Metadata
+from kelda._net.silence import Patience
+from kelda._net.traffic import KEEPALIVE_TIME, PING_TIMEOUT, Traffic
 from kelda._version import __version__
 from kelda.errors import KeldaError
-from kelda.v1.cluster_service_pb2 import GetStatusRequest
+from kelda.v1.cluster_service_pb2 import GetStatusRequest, GetStatusResponse
 from kelda.v1.cluster_service_pb2_grpc import ClusterServiceStub
 from kelda.v1.consume_service_pb2_grpc import ConsumeServiceStub
 from kelda.v1.group_service_pb2_grpc import GroupServiceStub
@@ -34,15 +37,17 @@ CLIENT_VERSION = f"kelda-python/{__version__}"
 _PROBE_TIMEOUT = 2.0
 # Replaces it after no node has answered, until one answers quickly: all of them may be slow.
 _SLOW_PROBE_TIMEOUT = 8.0
+# That of a probe which only shows whether the connection is busy.
+_QUEUED_PROBE_TIMEOUT = 60.0
 _PROBE_AGE_MAX = 1.0
+# The slowest link needs about as long for so many bytes as a ping may wait behind them.
+LARGE_UPLOAD_BYTES = 64 << 10
 _OPTIONS = (
     ("grpc.primary_user_agent", CLIENT_VERSION),
     ("grpc.max_receive_message_length", 17 << 20),
     ("grpc.max_send_message_length", 17 << 20),
     # A frozen node closes nothing, so only pings find it.
-    ("grpc.keepalive_time_ms", 3000),
-    ("grpc.keepalive_timeout_ms", 3000),
-    ("grpc.http2.ping_timeout_ms", 3000),
+    ("grpc.keepalive_time_ms", int(KEEPALIVE_TIME * 1000)),
     ("grpc.http2.max_pings_without_data", 0),
     # A fixed window bounds what gRPC buffers for a slow reader.
     ("grpc.http2.bdp_probe", 0),
@@ -76,10 +81,12 @@ _BLAME = (
 class Node:
     """The channel to one address, and what the client knows of its health."""
 
-    def __init__(self, address: str, credentials: Credentials) -> None:
+    def __init__(self, address: str, credentials: Credentials, slowness: Patience) -> None:
         self.address = address
+        self.traffic = Traffic(address, lambda: self._ask_status(_QUEUED_PROBE_TIMEOUT)[0])
         self._credentials = credentials
-        # The present channel, and those from before a renewal of the files of TLS.
+        self._slowness = slowness
+        # The present channel, and those from before a renewal of the files of TLS or another ping timeout.
         self._calls: dict[grpc.aio.Channel, WeakSet[grpc.aio.Call]] = {}
         self._connect()
         self.is_ready = self.has_answered = False
@@ -92,10 +99,18 @@ class Node:
         # addresses, gRPC reports any one.
         self.distrust: KeldaError | None = None
         self._secured_by = self._credentials.channel
+        self._ping_factor = self._slowness.factor(monotonic())
+        timeout = self.traffic.ping_timeout = PING_TIMEOUT * self._ping_factor
+        options = (
+            *_OPTIONS,
+            ("grpc.http2.ping_timeout_ms", int(timeout * 1000)),
+            # It becomes TCP_USER_TIMEOUT, which finds a frozen node while a full socket holds the ping back.
+            ("grpc.keepalive_timeout_ms", int((KEEPALIVE_TIME + timeout) * 1000)),
+        )
         if self._secured_by is None:
-            self.channel = grpc.aio.insecure_channel(self.address, _OPTIONS)
+            self.channel = grpc.aio.insecure_channel(self.address, options)
         else:
-            self.channel = grpc.aio.secure_channel(self.address, self._secured_by, _OPTIONS)
+            self.channel = grpc.aio.secure_channel(self.address, self._secured_by, options)
         self._calls[self.channel] = WeakSet()
         self.cluster = ClusterServiceStub(self.channel)
         self.consume = ConsumeServiceStub(self.channel)
@@ -110,7 +125,8 @@ class Node:
     def start(self, start: Callable[[Metadata], AnyCall]) -> tuple[AnyCall, int]:
         """Starts a call with the present credentials. Returns it with their version."""
         version = self._credentials.refresh()
-        if self._secured_by is not self._credentials.channel:
+        is_renewed = self._secured_by is not self._credentials.channel
+        if is_renewed or self._ping_factor != self._slowness.factor(monotonic()):
             self._connect()
         call = start(self._credentials.metadata)
         self._calls[self.channel].add(call)
@@ -133,6 +149,8 @@ class Node:
         error = KeldaError.from_status(self._status(cause))
         if error.code == StatusCode.UNAUTHENTICATED and self._credentials.refresh(at_once=True) != version:
             error.retryable = True
+        if proxies.is_too_large(error):
+            error.retryable = False
         is_lost = error.reason is None and isinstance(error, _BLAME)
         self.has_answered |= not is_lost
         if is_lost and _DISTRUST.search(str(error)) and self._credentials.refresh(at_once=True) == version:
@@ -146,6 +164,20 @@ class Node:
             self.is_ready = False
             self.probed_at = monotonic()
 
+    def note_failed_upload(self, error: KeldaError, size: int) -> None:
+        """Lets the pings of the next connection wait longer, if they may have waited behind these bytes.
+
+        An older broker or a proxy may send nothing while it receives.
+        """
+        if size >= LARGE_UPLOAD_BYTES and "ping timeout" in str(error):
+            self._slowness.need(2 * self._ping_factor, monotonic())
+
+    def silent(self) -> KeldaError:
+        """Blames the node for its silence, and returns the error."""
+        error = errors.TimedOutError(f"{self.address} does not answer")
+        self.blame(error)
+        return error
+
     def start_probe(self, *, is_slow: bool = False) -> asyncio.Task[None]:
         """Asks the node whether it can serve, unless that question is under way."""
         if self.probe is None or self.probe.done():
@@ -154,10 +186,7 @@ class Node:
 
     async def _probe(self, *, is_slow: bool) -> None:
         start, timeout = monotonic(), _SLOW_PROBE_TIMEOUT if is_slow else _PROBE_TIMEOUT
-        request = GetStatusRequest()
-        call, version = self.start(
-            lambda metadata: self.cluster.GetStatus(request, timeout=timeout, metadata=metadata)
-        )
+        call, version = self._ask_status(timeout)
         try:
             status = await call
             self.has_answered = True
@@ -173,6 +202,11 @@ class Node:
         if not self.probe_error and self.probed_at - start < _PROBE_TIMEOUT:
             self.quick_at = self.probed_at
 
+    def _ask_status(
+        self, timeout: float
+    ) -> tuple["grpc.aio.UnaryUnaryCall[GetStatusRequest, GetStatusResponse]", int]:
+        return self.start(lambda it: self.cluster.GetStatus(GetStatusRequest(), timeout=timeout, metadata=it))
+
     def _status(self, cause: grpc.aio.AioRpcError) -> Status:
         details = (cause.trailing_metadata() or grpc.aio.Metadata()).get("grpc-status-details-bin")
         if isinstance(details, bytes):
@@ -181,15 +215,17 @@ class Node:
             except DecodeError:
                 pass
         code = StatusCode.UNAVAILABLE if cause.code() in _BROKEN else cause.code()
-        return Status(code=code.value[0], message=f"{self.address}: {cause.details()}")
+        return Status(code=code.value[0], message=f"{self.address}: {proxies.explain(cause.details() or '')}")
 
 
 class Nodes:
     """Chooses among the nodes. It probes them only while the client is in use."""
 
-    def __init__(self, nodes: Sequence[Node]) -> None:
-        self._nodes = nodes
-        self._turn = random.randrange(len(nodes))
+    def __init__(self, addresses: Sequence[str], credentials: Credentials) -> None:
+        # Whether large uploads have met silence. The nodes probably share one link.
+        self._slowness = Patience()
+        self._nodes = [Node(it, credentials, self._slowness) for it in addresses]
+        self._turn = random.randrange(len(addresses))
         self._unanswered_at = -math.inf
         self._is_closed = False
 
@@ -211,6 +247,10 @@ class Nodes:
         ready = [] if sure else [node for node in self._nodes if node.is_ready]
         return self._next(ready or await self._ask_all(deadline, sure=sure))
 
+    def moved_at(self) -> float:
+        """Returns when a slow link was last seen at work."""
+        return max(node.traffic.moved_at for node in self._nodes)
+
     def check_trust(self) -> None:
         """Gives up if no node has ever answered, and the certificates of all are refused."""
         if all(node.distrust is not None and not node.has_answered for node in self._nodes):
@@ -223,14 +263,29 @@ class Nodes:
                 node.distrust = None
             raise error from None
 
-    def is_outdone(self, node: Node) -> bool:
-        """Whether a node that owes an answer cannot serve while another one can. Ask again to learn more."""
+    def is_outdone(self, node: Node, upload_bytes: int = 0) -> bool:
+        """Whether a node that owes an answer cannot serve while another one can. Ask again to learn more.
+
+        A large upload leaves only one node so, since it may hold up the probes of each.
+        """
+        if upload_bytes < LARGE_UPLOAD_BYTES:
+            return self._is_outdone(node)
+        if (factor := self._slowness.factor(monotonic())) > 1:
+            self._slowness.need(factor, monotonic())
+            return False
+        if is_outdone := self._is_outdone(node):
+            self._slowness.need(2, monotonic())
+        return is_outdone
+
+    def _is_outdone(self, node: Node) -> bool:
         if len(self._nodes) == 1:
             return False
         for each in self._nodes:
             if monotonic() >= each.probed_at + _PROBE_AGE_MAX:
                 self._start_probe(each)
-        return not node.is_ready and any(other.is_ready for other in self._nodes)
+        # On a slow link, its probes wait behind the large message too.
+        is_busy = node.traffic.may_be_moving() and isinstance(node.probe_error, errors.TimedOutError)
+        return not (node.is_ready or is_busy) and any(other.is_ready for other in self._nodes)
 
     async def close(self) -> None:
         """Ends all probes and calls."""

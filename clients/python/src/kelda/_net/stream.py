@@ -7,9 +7,10 @@ import grpc
 from google.protobuf.message import Message
 
 from kelda._net.nodes import Node
+from kelda._net.silence import Patience, Silence
 from kelda._net.status_guard import guard_status
 from kelda._net.wakeup import Wakeup
-from kelda.errors import ClosedError, KeldaError, TimedOutError, UnavailableError
+from kelda.errors import ClosedError, KeldaError, UnavailableError
 
 Request = TypeVar("Request", bound=Message)
 Response = TypeVar("Response", bound=Message)
@@ -63,11 +64,14 @@ class Stream(Generic[Request, Response]):
             await self._wakeup.wait(until)
         return message
 
-    def silent(self) -> KeldaError:
-        """Blames the node for its silence, and returns the error."""
-        error = TimedOutError(f"{self.node.address} does not answer")
-        self.node.blame(error)
-        return error
+    async def expect(self, limit: float, patience: Patience) -> Response:
+        """Waits for the next message. Raises `KeldaError` after so many seconds without a sign of life."""
+        silence = Silence(self.node.traffic, limit, monotonic(), patience)
+        while (message := await self.receive(silence.next_at(monotonic()))) is None:
+            if silence.is_over(monotonic()):
+                raise self.node.silent()
+        silence.heard(monotonic())
+        return message
 
     async def finish(self, timeout: float) -> None:
         """Closes this side, and waits for the broker to close its own."""

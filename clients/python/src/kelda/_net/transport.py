@@ -11,17 +11,21 @@ from kelda import errors
 from kelda._log import Wait
 from kelda._net.backoff import REFUSAL_PAUSE, Backoff
 from kelda._net.credentials import Credentials, Metadata
-from kelda._net.nodes import Node, Nodes
+from kelda._net.nodes import LARGE_UPLOAD_BYTES, Node, Nodes
 from kelda._net.process import PROCESS
+from kelda._net.silence import Default, Silence
 from kelda._net.stream import Call, Request, Response, Stream
+from kelda._net.traffic import LOOK_INTERVAL
 from kelda.errors import KeldaError
 from kelda.errors._base import protocol_error
 
 T = TypeVar("T")
 
-# Seconds between the checks of a node that owes an answer.
-DOUBT_INTERVAL = 0.5
 _OPEN_TIMEOUT = 10.0
+# The broker gives no call more seconds. The largest message needs nearly as many on the slowest link.
+_SLOW_CALL_TIMEOUT = 600.0
+# After its last byte, a call on a slow link may take so many seconds more.
+_SLOW_CALL_GRACE = 10.0
 # A deadline that is too far ahead overflows in gRPC, and fails each attempt at once.
 _TIMEOUT_MAX = 366 * 24 * 3600
 _WITHOUT_EFFECT = (
@@ -33,12 +37,7 @@ _WITHOUT_EFFECT = (
 )
 _UNKNOWN_OUTCOME = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 
-
-class _Default(float):
-    """A number that differs from the same one of a caller."""
-
-
-DEFAULT_TIMEOUT: float = _Default(60)
+DEFAULT_TIMEOUT: float = Default(60)
 
 
 def may_have_effect(error: KeldaError) -> bool:
@@ -69,7 +68,7 @@ class Transport:
         if self._nodes is None:
             self._loop = asyncio.get_running_loop()
             with PROCESS.connecting(id(self)):
-                self._nodes = Nodes([Node(it, self._credentials) for it in self.addresses])
+                self._nodes = Nodes(self.addresses, self._credentials)
         return self._nodes
 
     def check(self) -> None:
@@ -79,6 +78,10 @@ class Transport:
             raise errors.UnsupportedRuntimeError(
                 "the client belongs to another event loop: make one for each loop, or use kelda.sync"
             )
+
+    def moved_at(self) -> float:
+        """Returns when a slow link was last seen at work."""
+        return -math.inf if (nodes := self._nodes) is None else nodes.moved_at()
 
     def outlasts(self, error: KeldaError) -> bool:
         """Whether a stream that has worked waits for the end of this refusal, as for that of an outage."""
@@ -111,7 +114,8 @@ class Transport:
         The owner of a stream gives its own `wait`, and ends that when the stream carries something.
         """
         began = monotonic()
-        deadline = began + (timeout or self.timeout)
+        timeout = timeout or self.timeout
+        deadline = Default(began + timeout) if isinstance(timeout, Default) else began + timeout
         backoff = backoff or Backoff()
         while True:
             node = None
@@ -165,22 +169,28 @@ class Transport:
         *,
         idempotent: bool = True,
     ) -> Response:
-        """Makes one attempt of a unary call."""
-        left = max(deadline - monotonic(), 0.001)
+        """Makes one attempt of a unary call. A `Default` deadline waits while a slow link is at work."""
+        if not idempotent and len(self.addresses) == 1 and request.ByteSize() >= LARGE_UPLOAD_BYTES:
+            # An answer puts the next ping off. Behind the request, that would end the connection.
+            await asyncio.wait([node.start_probe()], timeout=deadline - monotonic())
+        is_soft = isinstance(deadline, Default)
+        left = _SLOW_CALL_TIMEOUT if is_soft else max(deadline - monotonic(), 0.001)
         call, version = node.start(lambda it: method(node)(request, timeout=left, metadata=it))
         answer = asyncio.ensure_future(call)
         try:
-            while not answer.done():
-                await asyncio.wait([answer], timeout=DOUBT_INTERVAL)
-                if idempotent and not answer.done() and self.nodes.is_outdone(node):
-                    raise errors.TimedOutError(f"{node.address} does not answer")
+            while (await asyncio.wait([answer], timeout=LOOK_INTERVAL))[1]:
+                is_late = is_soft and _is_late(node, deadline)
+                if is_late or (idempotent and self.nodes.is_outdone(node, request.ByteSize())):
+                    raise node.silent()
             if answer.cancelled():
                 raise errors.ClosedError("the client is closed")
             if (response := answer.result()) is None:
                 raise protocol_error("an answer cannot be decoded")
             return response
         except grpc.aio.AioRpcError as cause:
-            raise node.failed(cause, version) from None
+            error = node.failed(cause, version)
+            node.note_failed_upload(error, request.ByteSize())
+            raise error from None
         finally:
             call.cancel()
             answer.cancel()
@@ -193,15 +203,29 @@ class Transport:
         hello: Request | None = None,
     ) -> tuple[Stream[Request, Response], Response]:
         """Makes one attempt to open a stream. Returns it with its first message."""
-        deadline = min(deadline, monotonic() + _OPEN_TIMEOUT)
         stream = Stream(node, *node.start(start))
+        silence = Silence(node.traffic, _OPEN_TIMEOUT, monotonic())
         try:
             if hello is not None:
                 stream.send(hello)
-            while (first := await stream.receive(min(deadline, monotonic() + DOUBT_INTERVAL))) is None:
-                if monotonic() >= deadline or self.nodes.is_outdone(node):
-                    raise stream.silent()
+            while (first := await stream.receive(_next_look(deadline))) is None:
+                if _is_late(node, deadline) or silence.is_over(monotonic()) or self.nodes.is_outdone(node):
+                    raise node.silent()
         except BaseException:
             stream.cancel()
             raise
         return stream, first
+
+
+def _is_late(node: Node, deadline: float) -> bool:
+    if not isinstance(deadline, Default):
+        return monotonic() >= deadline
+    # The watch of the link needs some seconds.
+    if monotonic() < deadline - _SLOW_CALL_GRACE or node.traffic.is_moving():
+        return False
+    return monotonic() >= max(deadline, node.traffic.moved_at + _SLOW_CALL_GRACE)
+
+
+def _next_look(deadline: float) -> float:
+    look_at = monotonic() + LOOK_INTERVAL
+    return look_at if isinstance(deadline, Default) else min(look_at, deadline)

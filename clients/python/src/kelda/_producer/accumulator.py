@@ -54,6 +54,7 @@ class Accumulator:
         # The broker has refused the producer. Records wait outside, since the topic may be another by now.
         self.is_suspended = False
         self._batch_bytes = self._batch_bytes_wanted = batch_bytes
+        self._batch_bytes_passing = math.inf
         self._buffer_bytes = buffer_bytes
         self._is_eager = linger is None
         self._linger = _BUSY_LINGER if linger is None else linger
@@ -80,12 +81,18 @@ class Accumulator:
             self._limits = limits = welcome.limits
             # A node that lags may not know of the newest partitions.
             self.partition_count = max(self.partition_count, welcome.partition_count)
-            self._batch_bytes = min(self._batch_bytes_wanted, limits.batch_bytes_max)
+            self._resize()
             self._batch_records_max = limits.batch_records_max
             fitting = limits.batch_bytes_max - len(_frame(limits.batch_bytes_max))
             self._record_bytes_max = min(limits.record_bytes_max, fitting)
             if first:
                 self._refusal = None
+
+    def limit_batches(self, size: float) -> None:
+        """Keeps further batches to the size that passes a proxy."""
+        with self._lock:
+            self._batch_bytes_passing = size
+            self._resize()
 
     def refuse(self, error: KeldaError) -> None:
         """Takes no more records, and lets none linger."""
@@ -199,6 +206,10 @@ class Accumulator:
         """Whether all records have their result, and no more can come."""
         with self._lock:
             return self._refusal is not None and not self._pending
+
+    def _resize(self) -> None:
+        sizes = self._batch_bytes_wanted, self._limits.batch_bytes_max, self._batch_bytes_passing
+        self._batch_bytes = int(min(sizes))
 
     def _batch_for(self, size: int, partition: int | None, now: float) -> Batch:
         while True:

@@ -40,6 +40,8 @@ class Batch:
         # An attempt got no clear answer, so the batch may be written.
         self.is_unsure = False
         self.refusals = 0
+        # How many streams were cut while they carried nothing else.
+        self.cuts = 0
         # Its first record could have gone to another partition.
         self.is_sticky = False
         self.done = asyncio.Event()

@@ -47,9 +47,9 @@ class _Ending:
         running = {sender: loop for sender, loop in senders.items() if loop.is_running()}
         for sender, loop in running.items():
             loop.call_soon_threadsafe(sender.press)
-        until = time.monotonic() + EXIT_TIMEOUT
+        start = time.monotonic()
         with suppress(KeyboardInterrupt):
-            while any(sender.pending_records() for sender in running) and time.monotonic() < until:
+            while any(_is_at_work(sender, start) for sender in running):
                 time.sleep(0.005)
         is_stored = True
         for sender in senders:
@@ -59,6 +59,12 @@ class _Ending:
                 text = f"kelda: {count} records for {sender.topic} may be lost; close the producer: {cause}"
                 print(text, file=sys.stderr, flush=True)
         return is_stored
+
+
+def _is_at_work(sender: Sender, start: float) -> bool:
+    return (
+        sender.pending_records() > 0 and time.monotonic() < max(start, sender.progressed_at()) + EXIT_TIMEOUT
+    )
 
 
 def _fail_at_exit() -> None:

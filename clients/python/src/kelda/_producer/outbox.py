@@ -1,7 +1,8 @@
 """The batches under way, and their sequences. It does no I/O and reads no clock."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
+from kelda._net.window import BYTES_MIN
 from kelda._producer.delivery import Batch
 
 # The broker recognises repeats of the last 32 appends to a partition.
@@ -28,6 +29,8 @@ class Outbox:
     def __init__(self) -> None:
         self.epoch = 0
         self.batches: list[Batch] = []
+        # A further batch goes out only while the stream has fewer bytes without an ack.
+        self.link_bytes = BYTES_MIN
         self._flying: dict[int, Batch] = {}
         self._window = 0
         self._correlation_id = 0
@@ -42,10 +45,15 @@ class Outbox:
         return bool(self._flying)
 
     @property
+    def flying(self) -> Collection[Batch]:
+        """The batches whose acks the stream owes."""
+        return self._flying.values()
+
+    @property
     def has_room(self) -> bool:
         """Whether a further batch could be sent at once."""
         is_open = len(self.batches) < self._window and not self._is_spent
-        return is_open and sum(batch.size for batch in self.batches) < _BYTES_MAX
+        return is_open and sum(batch.size for batch in self.batches) < min(_BYTES_MAX, self.link_bytes)
 
     def connect(self, window: int) -> None:
         """Notes that a stream has opened."""
@@ -60,7 +68,7 @@ class Outbox:
 
     def next(self) -> tuple[int, Batch] | None:
         """Returns the next batch for the stream, with its correlation id."""
-        if len(self._flying) >= self._window:
+        if len(self._flying) >= self._window or sum(it.size for it in self.flying) >= self.link_bytes:
             return None
         flying = set(self._flying.values())
         oldest: dict[int, int] = {}

@@ -2,11 +2,13 @@ from __future__ import annotations
 
 import asyncio
 import operator
+from contextlib import suppress
 from time import monotonic
 from typing import TYPE_CHECKING, get_args
 
 from kelda import _tracing
 from kelda._net.process import PROCESS
+from kelda._net.silence import Default, within
 from kelda._net.transport import Transport
 from kelda._producer.accumulator import Accumulator
 from kelda._producer.delivery import Delivery
@@ -126,12 +128,12 @@ class Producer(Resource):
             await batch.done.wait()
         self._report()
 
-    async def close(self, timeout: float | None = 30.0) -> None:
+    async def close(self, timeout: float | None = Default(30.0)) -> None:
         """Sends what the buffer holds, and ends the producer.
 
         Args:
-            timeout: Seconds until the remaining records fail with `kelda.errors.ClosedError`. None: only
-                their delivery timeouts end the wait.
+            timeout: Seconds until the remaining records fail with `kelda.errors.ClosedError`. The default
+                counts from the last progress. None: only their delivery timeouts end the wait.
 
         Raises:
             kelda.errors.TimedOutError: Records were left at the deadline. They may have been written.
@@ -144,7 +146,8 @@ class Producer(Resource):
         self._sender.wakeup.set()
         self._sender.room.set()
         try:
-            await asyncio.wait([self._task], timeout=timeout)
+            with suppress(TimeoutError):
+                await within(asyncio.wait([self._task]), timeout, self._sender.progressed_at)
             is_late = not self._accumulator.is_finished()
         finally:
             self._sender.is_closing = True

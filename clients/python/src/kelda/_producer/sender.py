@@ -9,10 +9,13 @@ from grpc import StatusCode
 
 from kelda import _tracing
 from kelda._log import Throttle, Wait, Warnings
+from kelda._net import proxies
 from kelda._net.backoff import Backoff
 from kelda._net.nodes import Node
+from kelda._net.silence import Default, Patience, Silence, within
 from kelda._net.stream import Stream
-from kelda._net.transport import DOUBT_INTERVAL, Transport
+from kelda._net.traffic import LOOK_INTERVAL
+from kelda._net.transport import Transport
 from kelda._net.wakeup import Wakeup
 from kelda._producer.accumulator import Accumulator
 from kelda._producer.appeals import Appeals
@@ -20,6 +23,7 @@ from kelda._producer.delivery import Batch
 from kelda._producer.horizon import Horizon
 from kelda._producer.losses import Losses
 from kelda._producer.outbox import Outbox
+from kelda._producer.throughput import Throughput
 from kelda._resource import cancel
 from kelda.batch import Compression, pack
 from kelda.errors import (
@@ -30,6 +34,7 @@ from kelda.errors import (
     SessionNotOwnedError,
     TimedOutError,
     TopicReplacedError,
+    UnavailableError,
     UnknownTopicError,
 )
 from kelda.errors._base import protocol_error
@@ -39,15 +44,17 @@ ProduceStream = Stream[ProduceStreamRequest, ProduceStreamResponse]
 
 _SILENCE_MAX = 10.0
 _FINISH_TIMEOUT = 1.0
-# Quotas renew the timeout of a batch for so long. After that and the longest timeout, the broker still knows
-# the session.
+# Quotas and acks renew the timeout of a batch for so long. After that and the longest timeout, the broker
+# still knows the session.
 _RENEWAL_MAX = 6 * 3600
 # After so many refusals a batch is not late for a quota, though its repeats may use one up for ever.
 _REFUSALS_MAX = 3
+# A batch that so many streams could not carry alone exceeds the limit of a proxy.
+_CUTS_MAX = 4
 # Longest pause before a stream that no record needs yet; the next record would wait for it.
 _IDLE_PAUSE = 1.0
 # Seconds for the records of a producer that is still open when its program or its event loop ends.
-EXIT_TIMEOUT = 30.0
+EXIT_TIMEOUT = Default(30)
 # A ProduceThrottled has no duration, and comes at least once a second.
 _THROTTLED_MS = 500
 _SESSION_LOST = (ProducerFencedError, SessionNotOwnedError)
@@ -88,7 +95,9 @@ class Sender:
         )
         self._backoff = Backoff()
         self._failure: KeldaError | None = None
-        self._retry_at = self._throttled_at = -math.inf
+        self._retry_at = self._renewed_at = self._acked_at = -math.inf
+        self._throughput = Throughput()
+        self._slowness = Patience()
         self._window = 0
 
     async def open(self, node: Node, deadline: float) -> ProduceStream:
@@ -123,6 +132,10 @@ class Sender:
         """Returns how many records have no result. Any thread may ask."""
         return self._accumulator.pending_records()
 
+    def progressed_at(self) -> float:
+        """Returns when its records last got an ack, or a slow link was seen at work. Any thread may ask."""
+        return max(self._acked_at, self._transport.moved_at())
+
     async def run(self, first: ProduceStream) -> None:
         """Runs until the producer is closed and empty, or its client is. Then no record lacks a result."""
         end: KeldaError = ClosedError("the producer was closed before the record had its ack")
@@ -134,7 +147,7 @@ class Sender:
                 if not self.is_closing:
                     self._accumulator.refuse(ClosedError("the producer has ended with its event loop"))
                     with suppress(asyncio.TimeoutError):
-                        await asyncio.wait_for(self._send(None), EXIT_TIMEOUT)
+                        await within(self._send(None), EXIT_TIMEOUT, self.progressed_at)
                 raise
         except KeldaError as error:
             end = error
@@ -147,6 +160,9 @@ class Sender:
             try:
                 await self._serve(stream)
             except KeldaError as error:
+                stream.node.note_failed_upload(error, sum(it.size for it in self.outbox.flying))
+                if proxies.is_cut(error):
+                    self._note_cut(error)
                 self._note(error)
             finally:
                 stream.cancel()
@@ -157,13 +173,14 @@ class Sender:
         """Uses a stream until the producer is finished or needs a new epoch."""
         stream.notify(self.wakeup)
         self.outbox.connect(self._window)
-        heard_at = monotonic()
+        self._throughput.connect()
+        silence = Silence(stream.node.traffic, _SILENCE_MAX, monotonic(), self._slowness)
         while True:
             now = monotonic()
             if not self.outbox.is_flying:
-                heard_at = now
+                silence.heard(now)
             if (message := stream.poll()) is not None:
-                heard_at = now
+                silence.heard(now)
                 self._take(message, now)
             expires_at = self._expire(now)
             if self.outbox.renew():
@@ -174,12 +191,16 @@ class Sender:
             self._feed(stream, now)
             wake_at = min(expires_at, self._accumulator.due_at() if self.outbox.has_room else math.inf)
             if self.outbox.is_flying:
-                silence = now - heard_at
-                is_late = silence >= DOUBT_INTERVAL
-                if silence >= _SILENCE_MAX or (is_late and self._transport.nodes.is_outdone(stream.node)):
-                    raise stream.silent()
-                wake_at = min(wake_at, now + DOUBT_INTERVAL)
+                is_late = now >= silence.heard_at + LOOK_INTERVAL
+                if silence.is_over(now) or (is_late and self._is_outdone(stream.node)):
+                    raise stream.node.silent()
+                wake_at = min(wake_at, now + LOOK_INTERVAL)
             await self.wakeup.wait(wake_at)
+
+    def _is_outdone(self, node: Node) -> bool:
+        # The link has lately carried as much as a smaller batch, so that cannot explain a silence.
+        size = max(batch.size for batch in self.outbox.flying)
+        return self._transport.nodes.is_outdone(node, size if size > self._throughput.bytes else 0)
 
     async def _reopen(self) -> ProduceStream | None:
         """Opens a stream, also an idle one for its updates. Returns None if the producer is finished."""
@@ -237,6 +258,21 @@ class Sender:
         if error.retry_after:
             self._retry_at = monotonic() + error.retry_after
 
+    def _note_cut(self, error: KeldaError) -> None:
+        """Makes the next stream send less, so that an ack comes before the proxy's limit."""
+        flying = list(self.outbox.flying)
+        if not flying:
+            return
+        is_alone = len(flying) == 1 and not self._throughput.acked_bytes
+        self._throughput.cut()
+        self._accumulator.limit_batches(self._throughput.batch_bytes)
+        if is_alone and flying[0].size > self._throughput.batch_bytes:
+            flying[0].cuts += 1
+        if flying[0].cuts >= _CUTS_MAX:
+            final = UnavailableError(str(error))
+            final.retryable = False
+            self._fail(lambda batch: batch is flying[0], final)
+
     def _suspend(self, refusal: KeldaError) -> None:
         """Fails all records, and makes no attempt until a `send` asks for one."""
         self._accumulator.suspend()
@@ -256,6 +292,7 @@ class Sender:
 
     def _feed(self, stream: ProduceStream, now: float) -> None:
         self._accumulator.note_flying(self.outbox.batches, now)
+        self.outbox.link_bytes = self._throughput.bytes
         while self.outbox.has_room and (due := self._accumulator.take(now)) is not None:
             self.outbox.batches.append(due)
             self._pack(due)
@@ -280,9 +317,8 @@ class Sender:
 
     def _take(self, message: ProduceStreamResponse, now: float) -> None:
         is_throttled = message.HasField("throttled") or message.ack.throttled_ms > 0
-        if is_throttled and all(batch.refusals < _REFUSALS_MAX for batch in self.outbox.batches):
-            self._throttled_at = now
         if is_throttled:
+            self._renew(now)
             self._throttle.add(message.ack.throttled_ms or _THROTTLED_MS)
         if message.HasField("update"):
             self.horizon.forget()
@@ -299,6 +335,7 @@ class Sender:
             self._refused(batch, KeldaError.from_status(message.ack.error))
             return
         base_offset = _base_offset(message.ack, batch)
+        self._note_ack(batch, now)
         self.outbox.succeed(batch)
         self._resolve(batch, base_offset)
         self._backoff.reset()
@@ -306,6 +343,18 @@ class Sender:
         # The acks of other partitions do not end the wait of one.
         if not any(other.refusals for other in self.outbox.batches):
             self.wait.succeeded()
+
+    def _note_ack(self, batch: Batch, now: float) -> None:
+        self._acked_at = now
+        # The acks of other partitions must not keep a batch waiting for ever.
+        if isinstance(self._delivery_timeout, Default) and batch is self.outbox.batches[0]:
+            self._renew(now)
+        if self._throughput.ack(batch.size, now):
+            self._accumulator.limit_batches(self._throughput.batch_bytes)
+
+    def _renew(self, now: float) -> None:
+        if all(batch.refusals < _REFUSALS_MAX for batch in self.outbox.batches):
+            self._renewed_at = now
 
     def _repair(self, batch: Batch) -> None:
         self.outbox.recall(batch)
@@ -334,7 +383,7 @@ class Sender:
         self._fail(lambda other: other is batch, error)
 
     def _deadline(self, born: float) -> float:
-        return max(born, min(self._throttled_at, born + _RENEWAL_MAX)) + self._delivery_timeout
+        return max(born, min(self._renewed_at, born + _RENEWAL_MAX)) + self._delivery_timeout
 
     def _expire(self, now: float) -> float:
         """Fails the batches that are late, or will be before the next attempt. Returns the next deadline."""

@@ -10,6 +10,7 @@ from kelda._log import Throttle, Wait, Warnings
 from kelda._net.backoff import REFUSAL_PAUSE, Backoff
 from kelda._net.nodes import Node
 from kelda._net.process import PROCESS
+from kelda._net.silence import Patience
 from kelda._net.stream import Stream
 from kelda._net.transport import Transport
 from kelda._position import Position, Start, start_position
@@ -23,6 +24,7 @@ from kelda.v1.record_pb2 import RECORD_FORMAT_BATCHES
 
 _HEARTBEAT_INTERVAL_MS = 2000
 _SILENT_INTERVALS_MAX = 3
+_SLOW_MESSAGE_BYTES = 64 << 10
 # A grant or a token may come back.
 _REFUSALS = (StatusCode.PERMISSION_DENIED, StatusCode.UNAUTHENTICATED)
 
@@ -78,6 +80,7 @@ class Reader(Resource):
         self._gaps = Warnings(100)
         self._stream: Stream[ConsumeRequest, ConsumeResponse] | None = None
         self._silence_max = 0.0
+        self._slowness = Patience()
         self._filling: asyncio.Task[None] | None = None
 
     @property
@@ -184,9 +187,7 @@ class Reader(Resource):
             assert self._stream is not None
             self._on_wait(True)
             try:
-                message = await self._stream.receive(monotonic() + self._silence_max)
-                if message is None:
-                    raise self._stream.silent()
+                message = await self._stream.expect(self._silence_max, self._slowness)
             except KeldaError as error:
                 self._disconnect()
                 if error.retryable and self._progress.is_finished:
@@ -207,6 +208,8 @@ class Reader(Resource):
 
     async def _attempt(self, node: Node, deadline: float) -> None:
         request = self._progress.request()
+        # One timeout may be that of a frozen node.
+        request.message_bytes_max = _SLOW_MESSAGE_BYTES if self._slowness.factor(monotonic()) > 2 else 0
         stream, first = await self._transport.open(
             node, deadline, lambda metadata: node.consume.Consume(request, metadata=metadata)
         )

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from kelda._log import Warnings, logger
 from kelda._net.backoff import Backoff
 from kelda._net.process import PROCESS
+from kelda._net.silence import within
 from kelda._net.transport import Transport
 from kelda._position import start_position
 from kelda._reader.reader import Reader
@@ -82,7 +83,7 @@ class Table(Resource):
         """
         require(timeout is None or timeout > 0, "timeout must be above 0")
         try:
-            await asyncio.wait_for(self._sync(), timeout or self._transport.timeout)
+            await within(self._sync(), timeout or self._transport.timeout, self._transport.moved_at)
         except TimeoutError as cause:
             raise TimedOutError(f"the table of {self._topic} has not caught up in time") from cause
 

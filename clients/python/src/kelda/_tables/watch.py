@@ -3,11 +3,11 @@
 import asyncio
 from collections.abc import AsyncGenerator
 from functools import partial
-from time import monotonic
 
 from kelda._log import Wait
 from kelda._net.backoff import Backoff
 from kelda._net.nodes import Node
+from kelda._net.silence import Patience
 from kelda._net.stream import Stream
 from kelda._net.transport import Transport
 from kelda._tables.entry import Current, Entry, to_entry
@@ -20,7 +20,7 @@ _SILENCE_MAX = 15.0
 async def watch(transport: Transport, request: WatchKeysRequest) -> AsyncGenerator[Entry | Current]:
     """Yields the entries of one stream after another."""
     backoff, wait, is_current = Backoff(), Wait(f"the watch of {request.topic}"), False
-    attempt = partial(_open, transport, request)
+    attempt, slowness = partial(_open, transport, request), Patience()
     stream, message = await transport.repeat(attempt, backoff, wait=wait)
     try:
         while True:
@@ -31,8 +31,7 @@ async def watch(transport: Transport, request: WatchKeysRequest) -> AsyncGenerat
                 is_current = True
                 yield Current()
             try:
-                if (following := await stream.receive(monotonic() + _SILENCE_MAX)) is None:
-                    raise stream.silent()
+                message = await stream.expect(_SILENCE_MAX, slowness)
             except KeldaError as error:
                 stream.cancel()
                 if (pause := backoff.pause(error, transport.patience)) is not None:
@@ -42,7 +41,6 @@ async def watch(transport: Transport, request: WatchKeysRequest) -> AsyncGenerat
                     raise
                 stream, message = await transport.resume(attempt, backoff, wait)
             else:
-                message = following
                 backoff.reset()
                 wait.succeeded()
     finally:

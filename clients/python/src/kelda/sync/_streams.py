@@ -3,6 +3,7 @@ from typing import TypeVar
 
 from kelda._member.member import Member as AsyncMember
 from kelda._net.process import PROCESS
+from kelda._net.silence import Default
 from kelda._position import Position
 from kelda._producer.delivery import Delivery as AsyncDelivery
 from kelda._producer.delivery import Receipt
@@ -88,7 +89,7 @@ class Producer(_Closing[AsyncProducer]):
     flush = blocking(AsyncProducer.flush)
 
     @like(AsyncProducer.close)
-    def close(self, timeout: float | None = 30.0) -> None:
+    def close(self, timeout: float | None = Default(30.0)) -> None:
         if self._is_open():
             self._portal.run(lambda: self._inner.close(timeout))
 
