@@ -10,6 +10,7 @@ import { sendTransaction } from "../transaction.js";
 import { Link } from "./link.js";
 import type { NoticeLog } from "./notices.js";
 import type { Session } from "./session.js";
+import { warnOfMissing } from "./topics.js";
 
 /** A member without a stream tries so long to leave. Then the session timeout removes it. */
 const LEAVE_MS_MAX = 5000;
@@ -115,6 +116,9 @@ export class Membership {
 
   /** Uses a stream until it breaks. It returns when it is time for the next one. */
   async #serve(link: Link): Promise<void> {
+    if (!this.#hasJoined) {
+      void warnOfMissing(this.channel, this.scope, this.session, (it) => this.log.missing(it));
+    }
     this.#hasJoined = true;
     this.link = link;
     if (this.isLeaving) link.leave();

@@ -74,6 +74,11 @@ export class NoticeLog {
     this.#remind("delayed", `outputs wait for their commit: ${error.message}`);
   }
 
+  /** It comes rarely, so no limit may drop it. */
+  missing(topics: string): void {
+    this.log.emit("warn", `waits for ${topics}: check the name, or create the topic`);
+  }
+
   ignoredOutputs(): void {
     this.#remind(
       "outputs",

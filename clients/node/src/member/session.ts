@@ -40,6 +40,7 @@ export class Session {
   /** The first message of the next stream. */
   readonly hello: SubscribeHello;
   readonly notices: Notice[] = [];
+  readonly seenTopics = new Set<string>();
   readonly settings: MemberSettings;
   readonly work: Dispatcher;
   readonly #realm: string;
@@ -214,6 +215,7 @@ export class Session {
   #records(message: GroupRecords, now: number): void {
     const { leaseId, leaseLeftMs } = message;
     this.#credits.spend(message.credit, now);
+    this.seenTopics.add(message.topic);
     if (leaseId > this.hello.lastLeaseId) this.hello.lastLeaseId = leaseId;
     for (const job of jobsOf(message, this.settings.mode, this.#realm, now)) {
       this.work.admit(job, Number(leaseLeftMs), now);

@@ -10,6 +10,7 @@ from kelda._member.call import CALL, Call
 from kelda._member.link import Link, SubscribeStream
 from kelda._member.program import Program
 from kelda._member.session import Session
+from kelda._member.topics import warn_of_missing
 from kelda._net.process import PROCESS
 from kelda._net.transport import Transport
 from kelda._net.wakeup import Wakeup
@@ -129,7 +130,8 @@ class Member(Resource):
         self._task.add_done_callback(self._link.disconnect)
 
     async def _run(self) -> None:
-        group = self._session.hello.group
+        hello, group = self._session.hello, self._session.hello.group
+        warning = asyncio.create_task(warn_of_missing(self._transport, hello, self._session.seen_topics))
         try:
             await self._live()
         except KeldaError as error:
@@ -150,8 +152,9 @@ class Member(Resource):
                 await asyncio.wait_for(self._live(UnavailableError("it was cancelled")), _ABORT_TIMEOUT)
             raise
         finally:
+            warning.cancel()
             await self._abandon_results()
-            await cancel(*self._handlers)
+            await cancel(warning, *self._handlers)
             if (failure := self._work.failure) is not None:
                 logger.error("a handler has ended its member of consumer group %s: %r", group, failure)
         if failure is not None:

@@ -40,6 +40,7 @@ class Session:
 
     def __init__(self, hello: SubscribeHello, settings: Settings) -> None:
         self.hello = hello
+        self.seen_topics: set[str] = set()
         self._is_log = hello.mode == group_pb2.GROUP_MODE_LOG
         self.work = Work(hello.group, settings, is_log=self._is_log)
         self._credits = Credits(settings.buffer_bytes)
@@ -181,6 +182,7 @@ class Session:
 
     def _records(self, message: group_pb2.GroupRecords, now: float) -> None:
         self._credits.spend(message.credit, now)
+        self.seen_topics.add(message.topic)
         self.hello.last_lease_id = max(self.hello.last_lease_id, message.lease_id)
         place = (message.topic, message.partition)
         is_by_key = self.hello.mode == group_pb2.GROUP_MODE_QUEUE_BY_KEY
