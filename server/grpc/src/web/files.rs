@@ -87,12 +87,14 @@ fn respond(request: &Request<()>, name: &str, bytes: &'static [u8]) -> Response<
         checksum(CrcAlgorithm::Crc32Iscsi, bytes)
     );
     let mut response = Response::new(Body::empty());
-    // It may be a list, and a proxy that compresses makes the tag weak.
+    // It may be a list, and a proxy that compresses makes the tag weak, or appends its coding as in `-gzip`.
     let cached = request
         .headers()
         .get(header::IF_NONE_MATCH)
         .and_then(|it| it.to_str().ok());
-    if cached.is_some_and(|it| it.contains(&tag)) {
+    if cached.is_some_and(|it| {
+        it.contains(&tag) || it.contains(&format!("{}-", tag.trim_end_matches('"')))
+    }) {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
     } else if request.method() == Method::HEAD {
         response

@@ -12,6 +12,8 @@ const IF_MATCH: &str = "If-Match";
 const IF_NONE_MATCH: &str = "If-None-Match";
 const IF_UNMODIFIED_SINCE: &str = "If-Unmodified-Since";
 const TAGS_MAX: usize = 64;
+/// Apache and Caddy append the coding to the tag of a response that they compress.
+const CODINGS: [&str; 4] = ["-gzip", "-br", "-zstd", "-deflate"];
 const EXPECTED: &str =
     "expected an ETag such as \"7:41\", a revision such as 41, or a single * without quotes";
 
@@ -95,14 +97,17 @@ impl Tags {
         let mut tags = Vec::new();
         for element in all {
             let element = String::from_utf8_lossy(element);
-            let weak = element.strip_prefix("W/");
-            let text = weak.unwrap_or(&element);
+            // Kelda sends no weak tag: a proxy has compressed the value. The tag still names one revision, so it also
+            // serves If-Match, which RFC 9110 would compare strongly.
+            let text = element.strip_prefix("W/").unwrap_or(&element);
             let tag = match text.strip_prefix('"').and_then(|it| it.strip_suffix('"')) {
                 // The tag of another server is valid, and matches nothing. So would "*", and its sender would overwrite the key.
-                Some(quoted) if quoted != "*" && !quoted.contains('"') => Tag::parse(quoted),
+                Some(quoted) if quoted != "*" && !quoted.contains('"') => {
+                    Tag::parse(without_coding(quoted))
+                }
                 _ => Some(Tag::parse(text).ok_or_else(|| invalid(name, EXPECTED))?),
             };
-            tags.extend(tag.filter(|_| weak.is_none() || name == IF_NONE_MATCH));
+            tags.extend(tag);
         }
         Ok(Some(Self::Listed(tags)))
     }
@@ -118,6 +123,11 @@ impl Tags {
             }),
         }
     }
+}
+
+fn without_coding(tag: &str) -> &str {
+    let bare = CODINGS.iter().find_map(|it| tag.strip_suffix(it));
+    bare.unwrap_or(tag)
 }
 
 /// Splits a list at the commas outside of quotes.

@@ -38,14 +38,10 @@ async fn files_need_no_credentials_and_are_revalidated() {
             assert!(policy.contains(rule), "{policy}");
         }
         tag = format!("W/{}", page.header("etag").unwrap());
-        assert_eq!(
-            ask("GET", path)
-                .header("if-none-match", &tag)
-                .send()
-                .await
-                .status,
-            304
-        );
+        for changed in [&tag, &format!("{}-gzip\"", &tag[2..tag.len() - 1])] {
+            let request = ask("GET", path).header("if-none-match", changed);
+            assert_eq!(request.send().await.status, 304, "{changed}");
+        }
     }
     let head = ask("HEAD", "/").http2().send().await;
     assert_eq!(
