@@ -24,7 +24,7 @@ pub(crate) struct Located<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Format {
     pieces: Vec<Piece>,
-    /// Whether keys, headers and names are to be harmless. Values stay as they are: they are what was asked for.
+    /// Whether all but the format's own text is to be harmless.
     for_terminal: bool,
 }
 
@@ -85,7 +85,7 @@ impl Format {
         for piece in &self.pieces {
             let start = out.len();
             piece.write(located, out);
-            if self.for_terminal && matches!(piece, Piece::Key | Piece::Headers | Piece::Topic) {
+            if self.for_terminal && !matches!(piece, Piece::Literal(_)) {
                 make_printable(out, start, |text| printable(text).into_owned());
             }
         }
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_terminal_gets_values_as_they_are_and_nothing_else_that_it_obeys() {
+    fn a_terminal_obeys_only_the_format() {
         let code = Bytes::from_static(b"\x1b[2J");
         let record = LogRecord {
             key: Some(code.clone()),
@@ -275,15 +275,15 @@ mod tests {
             offset: 0,
             record: &record,
         };
-        let format = Format::parse("%k|%h|%v").expect("well-formed");
+        let format = Format::parse("%k|%h|%v\\n").expect("well-formed");
         let write = |format: &Format| {
             let mut out = Vec::new();
             format.write(&located, &mut out);
             String::from_utf8(out).expect("text")
         };
-        assert_eq!(write(&format), "\u{1b}[2J|\u{9b}=\u{1b}[2J|\u{1b}[2J");
+        assert_eq!(write(&format), "\u{1b}[2J|\u{9b}=\u{1b}[2J|\u{1b}[2J\n");
         let format = format.for_terminal(true);
-        assert_eq!(write(&format), "\\u{1b}[2J|\\u{9b}=\\u{1b}[2J|\u{1b}[2J");
+        assert_eq!(write(&format), "\\u{1b}[2J|\\u{9b}=\\u{1b}[2J|\\u{1b}[2J\n");
     }
 
     #[test]

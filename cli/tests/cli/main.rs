@@ -8,6 +8,7 @@ mod daily;
 mod dev;
 mod doctor;
 mod errors;
+mod escapes;
 mod groups;
 mod health;
 mod json;

@@ -56,6 +56,13 @@ impl Terminal {
         }
     }
 
+    /// All that a line of the shell writes. The line must succeed.
+    #[track_caller]
+    pub(crate) fn output(line: &str) -> String {
+        let mut terminal = Self::shell(&format!("{line} && echo the end"));
+        terminal.read_until(|written| written.contains("the end"))
+    }
+
     /// Waits until the condition holds for the lines on the screen.
     #[track_caller]
     pub(crate) fn shows(&mut self, condition: impl Fn(&str) -> bool) {

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs,
+    io::{self, IsTerminal as _},
     path::{Path, PathBuf},
 };
 
@@ -37,6 +38,7 @@ use crate::{
     failure::Failure,
     files::unwritable,
     output::{counted, write_line, write_stderr, write_stdout},
+    printable::printable_lines,
 };
 
 /// The folder for descriptor sets, beside the file.
@@ -102,7 +104,11 @@ impl Export {
         let spec = describe(&cluster, &self.prefix, sources);
         let text = yaml(&spec)?;
         let Some(file) = file else {
-            return write_stdout(text.as_bytes());
+            // YAML leaves some characters as they are that a terminal obeys.
+            return match io::stdout().is_terminal() {
+                true => write_stdout(printable_lines(&text).as_bytes()),
+                false => write_stdout(text.as_bytes()),
+            };
         };
         write(file, text.as_bytes())?;
         let topics = counted(spec.topics.unwrap_or_default().len(), "topic");

@@ -17,6 +17,7 @@ use crate::{
     client::ClientOptions,
     failure::{Exit, Failure},
     output::{OutputOption, counted},
+    printable::printable,
 };
 
 /// Check that a schema is valid, reads all earlier versions, and breaks no filter; changes nothing
@@ -194,7 +195,8 @@ impl Verdict {
         let mut lines = Vec::from_iter(lines);
         lines.extend(dependents::lines(&self.dependents, "would fail"));
         lines.extend(self.compatible.then(|| self.success.clone()));
-        lines.join("\n")
+        // A cause may quote the filter of a consumer group.
+        Vec::from_iter(lines.iter().map(|it| printable(it))).join("\n")
     }
 
     fn failure(&self) -> Failure {
