@@ -24,6 +24,10 @@ func (w *watchdog) restart(isOwed bool) {
 	defer w.mu.Unlock()
 	if w.disarm != nil {
 		w.disarm()
+		if n := w.route.conn.node; time.Since(w.owed.since) > ackTarget && n.isSlow() {
+			// The link has not become quick again.
+			n.slowUntil.set(time.Now().Add(slowPeriod))
+		}
 	}
 	if w.owed, w.disarm = (wait{}), nil; !isOwed {
 		return

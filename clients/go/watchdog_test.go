@@ -7,6 +7,21 @@ import (
 	"time"
 )
 
+func TestALinkStaysSlowWhileItsAnswersAreLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := &node{}
+		w := watchdog{route: &route{client: &Client{nodes: &nodes{all: []*node{n}}}, conn: &connection{node: n}}}
+		n.slowUntil.set(time.Now().Add(slowPeriod))
+		for _, wait := range []time.Duration{2 * ackTarget, ackTarget / 2} {
+			for start := time.Now(); time.Since(start) < 2*slowPeriod; time.Sleep(wait) {
+				w.restart(true)
+			}
+			w.restart(false)
+			equal(t, n.isSlow(), wait > ackTarget)
+		}
+	})
+}
+
 func TestTheWatchdogCountsFromTheLastAnswerAndOnlyWhileOneIsOwed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(t.Context())
