@@ -10,13 +10,9 @@ import (
 
 // adopt takes the outcome of the attempts to open a stream.
 func (r *memberRun) adopt(streams context.Context, opened opening) *Error {
-	isFirst := r.link.heardAt.IsZero()
 	err := r.link.adopt(opened)
 	switch {
 	case err == nil:
-		if isFirst {
-			r.link.goroutines.Go(func() { r.watchTopics(streams) })
-		}
 		return r.take(opened.welcome)
 	case err.Reason == ErrGroupMismatch && r.session.ForgetTopics():
 		// An older broker refuses a member's topics after an operator has changed those of the consumer group.

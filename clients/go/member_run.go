@@ -73,6 +73,7 @@ func (r *memberRun) run() error {
 	// The streams outlive cancelled handlers, to release their records and leave.
 	streams, endStreams := context.WithCancel(context.WithoutCancel(r.life))
 	r.link.open(streams, r.session.Hello(), nil)
+	r.link.goroutines.Go(func() { r.watchTopics(streams) })
 	err := r.loop(streams)
 	r.abort(err.orNil())
 	endStreams()

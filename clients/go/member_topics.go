@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// topicGrace is the time from the join to the first check. Programs that start together may still be creating their topics.
+	// topicGrace is the time from the start to the first check. Programs that start together may still be creating their topics.
 	topicGrace = 5 * time.Second
 	// topicReminder is the time between checks. A topic may also be deleted later.
 	topicReminder = 5 * time.Minute
