@@ -73,8 +73,8 @@ func WithConcurrency(handlers int) MemberOption {
 // WithPrefetch sets how many records may wait for a handler, within 16 MiB. More saves round trips, but in a queue it keeps
 // records from idle members. In [ModeLog] the default is 1,000 for each handler, up to 32,000.
 //
-// In a queue the default follows the speed of the handlers: none at first and for slow ones, otherwise about 100 ms of work, up
-// to 256 records. If the handlers turn slow, the member releases the waiting records.
+// In a queue the default follows the speed of the handlers: none at first and for slow ones, otherwise work for 100 ms
+// or two round trips, up to 256 records. If the handlers turn slow, the member releases the waiting records.
 func WithPrefetch(records int) MemberOption {
 	return func(c *memberConfig) { c.prefetch = &records }
 }

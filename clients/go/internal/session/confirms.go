@@ -23,7 +23,7 @@ func (s *Session) seal() {
 		request.Message = &keldav1.SubscribeRequest_Settle{Settle: settle}
 	}
 	if s.unconfirmed = append(s.unconfirmed, request); len(s.unconfirmed) == 1 {
-		s.confirmOwedAt = s.now
+		s.confirmOwedAt, s.isRoundTrip = s.now, true
 	}
 }
 
@@ -35,8 +35,8 @@ func (s *Session) confirm(confirm *keldav1.SubscribeConfirm, now time.Time) erro
 	request := s.unconfirmed[0]
 	s.unconfirmed = slices.Delete(s.unconfirmed, 0, 1)
 	s.sentCount--
-	s.pace.confirm(now.Sub(s.confirmOwedAt))
-	s.confirmOwedAt = now
+	s.pace.confirm(now.Sub(s.confirmOwedAt), s.isRoundTrip)
+	s.confirmOwedAt, s.isRoundTrip = now, false
 	refused := confirm.GetOutcome().GetRefusedIndexes()
 	for i, settlement := range request.GetSettle().GetSettlements() {
 		s.leases.confirm(settlement, slices.Contains(refused, int32(i)), now)

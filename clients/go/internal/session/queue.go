@@ -42,7 +42,7 @@ func (s *Session) releaseWaiting() (next time.Time) {
 	// Without running jobs a stopped member is about to leave, which releases all. Before that, they could come back to it.
 	isHopeless := s.isStopped && len(b.running) > 0 || s.isHung()
 	isBusy := s.limits.IsAdaptive && len(b.running) >= s.limits.Concurrency
-	if isBusy && s.hasCome(b.chunks[0].cameAt.Add(waitMax), &next) {
+	if isBusy && s.hasCome(b.chunks[0].cameAt.Add(s.pace.waitMax()), &next) {
 		s.pace.stall()
 		isHopeless = true
 	}

@@ -57,8 +57,9 @@ type Session struct {
 	unconfirmed   []*keldav1.SubscribeRequest
 	sentCount     int
 	correlationID uint64
-	// confirmOwedAt is since when the session waits for the next confirm.
+	// confirmOwedAt is since when the session waits for the next confirm. With isRoundTrip, its message was sent then.
 	confirmOwedAt time.Time
+	isRoundTrip   bool
 	isStopped     bool
 }
 
@@ -177,7 +178,9 @@ func (s *Session) Finish(job *Job, verdict Verdict) {
 // Message returns the next message for the stream, or nil.
 func (s *Session) Message() *keldav1.SubscribeRequest {
 	if s.sentCount == len(s.unconfirmed) && s.hasVerdicts() {
-		if len(s.unconfirmed) < unconfirmedMax {
+		if s.gathersVerdicts() {
+			return nil
+		} else if len(s.unconfirmed) < unconfirmedMax {
 			s.seal()
 		} else if s.isLog() {
 			// A partition is given up only after its commit. Credit passes commits, which replace each other.
@@ -195,6 +198,12 @@ func (s *Session) Message() *keldav1.SubscribeRequest {
 		return &keldav1.SubscribeRequest{Message: &keldav1.SubscribeRequest_RevokeDone{RevokeDone: done}}
 	}
 	return s.credit()
+}
+
+// gathersVerdicts reports whether those of a queue wait for more. With long round trips, the first records of a message would use up
+// the unconfirmed messages, and the credit would wait for their confirms.
+func (s *Session) gathersVerdicts() bool {
+	return !s.isLog() && s.pace.work() > workAhead && len(s.unconfirmed) > 0 && s.backlog.waiting > 0
 }
 
 // Stop starts no more jobs, and signals the running ones.
