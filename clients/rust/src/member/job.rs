@@ -118,7 +118,8 @@ pub enum Notice {
         /// Why.
         error: Error,
     },
-    /// The member waits for a topic that does not exist. It comes 5 seconds after the join, and then every 5 minutes.
+    /// The member waits for a topic that does not exist. It comes 5 seconds after the start, once the member has
+    /// joined, and then every 5 minutes.
     MissingTopic {
         /// Its name.
         topic: String,

@@ -9,7 +9,7 @@ use kelda_proto::v1::{
     DescribeGroupRequest, ErrorReason, GetTopicRequest, GroupTopics, ListTopicsRequest,
     SubscribeHello,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use tonic::{Response, Status};
 
 use super::Notice;
@@ -24,16 +24,19 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// The notices about missing topics. It ends when all exist, as far as the caller may see them.
 pub(super) fn notices(client: &Client, hello: &SubscribeHello) -> BoxStream<'static, Notice> {
-    let state = (client.clone(), hello.clone(), FIRST_AFTER);
-    let rounds = stream::unfold(state, |(client, hello, pause)| async move {
-        sleep(pause).await;
+    let state = (client.clone(), hello.clone(), Instant::now() + FIRST_AFTER);
+    let rounds = stream::unfold(state, |(client, hello, due)| async move {
+        sleep_until(due).await;
         let looked = timeout(REMINDER, Box::pin(look(&client, &hello))).await;
         let (notices, pause) = match looked {
             Ok(Ok(notices)) if notices.is_empty() => return None,
             Ok(Ok(notices)) => (notices, REMINDER),
             _ => (Vec::new(), RETRY_PAUSE),
         };
-        Some((stream::iter(notices), (client, hello, pause)))
+        Some((
+            stream::iter(notices),
+            (client, hello, Instant::now() + pause),
+        ))
     });
     rounds.flatten().fuse().boxed()
 }
