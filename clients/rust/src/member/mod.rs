@@ -40,8 +40,8 @@ pub struct MemberOptions {
     /// Most records of a job. The member does not wait for a job to fill.
     pub job_records_max: usize,
     /// Records to fetch beyond those that the handlers have room for. More saves round trips, but in a queue it keeps
-    /// records from idle members. None: in a queue, 100 ms of work at the handlers' measured speed, up to 256; in
-    /// LOG mode 1,000 for each handler, up to 32,000.
+    /// records from idle members. None: in a queue, 100 ms of work at the handlers' measured speed, and two round
+    /// trips more from a far broker, up to 256; in LOG mode 1,000 for each handler, up to 32,000.
     pub prefetch_records: Option<usize>,
     /// The member asks for no records while those that wait or run have this size.
     pub buffer_bytes: usize,

@@ -16,6 +16,9 @@ const LOG_PREFETCH_RECORDS: usize = 1000;
 const LOG_PREFETCH_HANDLERS_MAX: usize = 32;
 /// A queue fetches so much work ahead: enough to hide round trips, and too little for idle members to miss it.
 const QUEUE_PREFETCH_TIME: Duration = Duration::from_millis(100);
+/// A round trip within these bounds shows a far broker. Longer ones come from an outage, or from a full link.
+const FAR_ROUND_TRIP_MIN: Duration = Duration::from_millis(200);
+const FAR_ROUND_TRIP_MAX: Duration = Duration::from_secs(2);
 const QUEUE_PREFETCH_RECORDS_MAX: i64 = 256;
 
 /// The credit of one stream. Together with the backlog, it stays within the window and the prefetch.
@@ -35,6 +38,10 @@ pub(super) struct Credits {
     pace: Pace,
     /// When the last records came.
     spent_at: Option<Instant>,
+    /// The shortest time for a confirm.
+    round_trip: Option<Duration>,
+    /// When the message left whose confirm comes next, if it was alone.
+    asked_at: Option<Instant>,
 }
 
 impl Credits {
@@ -59,6 +66,8 @@ impl Credits {
             record_time: None,
             pace: Pace::default(),
             spent_at: None,
+            round_trip: None,
+            asked_at: None,
         }
     }
 
@@ -73,11 +82,30 @@ impl Credits {
         };
         let mean = self.record_time.map_or(time, |mean| (mean * 3 + time) / 4);
         self.record_time = Some(mean);
-        let per_handler = (QUEUE_PREFETCH_TIME.as_micros() / mean.as_micros().max(1)) as usize;
+        let work = QUEUE_PREFETCH_TIME + self.far_time();
+        let per_handler = (work.as_micros() / mean.as_micros().max(1)) as usize;
         let wanted = bounded(per_handler.saturating_mul(self.concurrency));
         // It grows in steps, because one quick job proves little.
         let allowed = QUEUE_PREFETCH_RECORDS_MAX.min(2 * self.prefetch_records + 1);
         self.prefetch_records = wanted.min(allowed);
+    }
+
+    /// A message leaves, whose confirm comes next.
+    pub(super) fn asked(&mut self, now: Instant) {
+        self.asked_at = Some(now);
+    }
+
+    pub(super) fn confirmed(&mut self, now: Instant) {
+        if let Some(asked_at) = self.asked_at.take() {
+            let time = now - asked_at;
+            self.round_trip = Some(self.round_trip.map_or(time, |it| it.min(time)));
+        }
+    }
+
+    /// The further work that a queue fetches ahead from a far broker. It asks again when half is left, which must last a round trip.
+    pub(super) fn far_time(&self) -> Duration {
+        let far = self.round_trip.filter(|it| *it >= FAR_ROUND_TRIP_MIN);
+        2 * FAR_ROUND_TRIP_MAX.min(far.unwrap_or_default())
     }
 
     /// The handlers are slower than their finished jobs have shown.

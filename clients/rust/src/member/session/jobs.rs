@@ -149,7 +149,7 @@ impl Session {
 
     fn release_at(&self) -> Option<Instant> {
         let since = self.backlog.waiting_since()?;
-        (self.surplus_records() > 0).then_some(since + WAIT_MAX)
+        (self.surplus_records() > 0).then(|| since + WAIT_MAX + 2 * self.credits.far_time())
     }
 
     /// How many of the waiting records are better off with another member, if they do not start soon.

@@ -187,6 +187,9 @@ impl Session {
         self.leases.release(now, release_all, &mut self.backlog);
         self.watch_jobs(now);
         self.leases.extend(now);
+        if self.unconfirmed.is_empty() && self.has_verdicts() {
+            self.credits.asked(now);
+        }
     }
 
     /// The next message for the stream.
@@ -371,6 +374,7 @@ impl Session {
             detail: "a confirm is out of order",
         })?;
         self.sent_count -= 1;
+        self.credits.confirmed(now);
         let outcome = confirm.outcome.unwrap_or_default();
         let error = outcome.error.map(Error::from);
         match message {

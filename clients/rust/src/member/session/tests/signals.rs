@@ -184,6 +184,23 @@ fn a_queue_prefetches_by_the_speed_of_handlers_that_succeed() {
 }
 
 #[test]
+fn a_queue_prefetches_two_round_trips_more_from_a_far_broker() {
+    for (round_trip_ms, prefetch) in [(50, 10), (600, 130)] {
+        let mut stage = Stage::new(GroupMode::Queue, 1);
+        stage.deliver(2, 50..51);
+        stage.start();
+        stage.now += duration(10);
+        stage.finish(50, Verdict::Ack);
+        stage.start();
+        assert_eq!(words(stage.session.message().unwrap()), ["Ack [50..51]"]);
+        stage.now += duration(round_trip_ms);
+        stage.confirm(1, &[]);
+        // One is for the handler, and one pays for the first record.
+        assert_eq!(stage.warm_up(10, &Verdict::Ack), 2 + prefetch);
+    }
+}
+
+#[test]
 fn prefetched_records_are_released_when_handlers_turn_slow() {
     let mut stage = Stage::new(GroupMode::Queue, 1);
     assert_eq!(stage.warm_up(10, &Verdict::Ack), 11);
