@@ -3,7 +3,7 @@
 use std::{future, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, stream::empty};
+use futures::{FutureExt as _, stream::empty};
 use kelda_admission::{Answer, Client, Pool, auth::Authorizer};
 use kelda_broker::{
     ConsumerGroups, Cost, Error, Fetch, Fetched, Proof, Quotas, Reader, Start, TableError,
@@ -18,9 +18,8 @@ use kelda_proto::{
 use kelda_storage::Damage;
 use kelda_telemetry::Trace;
 use kelda_types::{Offset, PartitionNumber, TopicId};
-use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, Status, body::Body};
+use tonic::{Request, Response, body::Body};
 use tower::service_fn;
 
 use super::{
@@ -31,13 +30,12 @@ use super::{
     framing::{Requests, grpc, responses},
     legacy::is_legacy,
     measured::measured,
-    methods::{Answering, ConsumeService, Incoming, respond},
+    methods::{Answered, Answering, ConsumeService, Incoming, respond},
     produce_decoder::malformed,
     proofs::on_name,
     records::{Outgoing, Wanted, of_matches, outgoing},
-    status::status,
     subscribe,
-    untyped::{Untyped, decode, streaming, unary},
+    untyped::{Responses, Untyped, decode, streaming, unary},
 };
 
 /// Reads records.
@@ -106,19 +104,11 @@ impl ConsumeService for Consume {
         unary(grpc(Untyped), request, Box::new(|it| handle(it).boxed()))
     }
 
-    /// tonic reads the request and makes the headers. The body goes past it, see `framing.rs`.
     fn consume(self: &Arc<Self>, request: Incoming) -> Answering {
         let service = self.for_client(&request);
         let request = measured(request, rpc::Consume::SHAPE, REQUEST_BYTES_MAX);
-        let (sender, mut body) = oneshot::channel();
-        let handle = |request: Request<Bytes>| async move {
-            // The receiver outlives this future.
-            let _ = sender.send(service.open(decode(request)?).await?);
-            Ok(Response::new(empty().boxed()))
-        };
+        let handle = |request: Request<Bytes>| async move { service.open(decode(request)?).await };
         streaming(grpc(Untyped), request, Box::new(|it| handle(it).boxed()))
-            .map_ok(move |response| response.map(|refusal| body.try_recv().unwrap_or(refusal)))
-            .boxed()
     }
 
     fn subscribe(self: &Arc<Self>, request: Incoming) -> Answering {
@@ -127,7 +117,7 @@ impl ConsumeService for Consume {
 }
 
 impl ClientConsume {
-    async fn open(self, request: Request<ConsumeRequest>) -> Result<Body, Status> {
+    async fn open(self, request: Request<ConsumeRequest>) -> Answered<Responses> {
         let proof = on_name(&request, &request.get_ref().topic).await?;
         let answer = room_of(&request);
         let share = Share::new(&self.partitions, &Client::of(request.extensions()));
@@ -140,7 +130,7 @@ impl ClientConsume {
             share,
             self.unread_timeout,
         );
-        events.await.map(responses).map_err(|error| status(&error))
+        respond(events.await)
     }
 
     /// tonic checks the request's headers and makes those of the response; both bodies go past it, see `framing.rs`. The hello is

@@ -143,15 +143,20 @@ pub(super) fn responses(messages: BoxStream<'static, Result<Bytes, Status>>) -> 
     Body::new(StreamBody::new(frames.map(Ok::<_, Status>).fuse()))
 }
 
-/// The response of a unary call, in a buffer of its own size. tonic would allocate 8 KiB for it.
-pub(super) fn single_response(message: &impl prost::Message) -> Response<Body> {
+/// A message with its prefix, in a buffer of its own size.
+pub(super) fn framed(message: &impl prost::Message) -> Bytes {
     let length = message.encoded_len();
     let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
     bytes.put_u8(0);
     bytes.put_u32(u32::try_from(length).expect("responses are far smaller than 4 GiB"));
     message.encode(&mut bytes).expect("a vector grows");
+    bytes.into()
+}
+
+/// The response of a unary call. tonic would allocate 8 KiB for it.
+pub(super) fn single_response(message: &impl prost::Message) -> Response<Body> {
     let frames = [
-        Frame::data(Bytes::from(bytes)),
+        Frame::data(framed(message)),
         Frame::trailers(trailers(None)),
     ];
     let mut response = Response::new(Body::new(StreamBody::new(stream::iter(

@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status, body::Body, server::Grpc};
 
 use super::{
     audited::{self, Audited, Shown as _},
+    framing::framed,
     measured::{Measured, measured},
     status::status,
     untyped::{Handler, Handling, Outgoing, Untyped, decode, streaming, unary},
@@ -90,7 +91,7 @@ macro_rules! signature {
 
 macro_rules! route {
     (Unary, $($row:tt)+) => { route!(@unary, Outgoing::new, $($row)+) };
-    (Stream, $($row:tt)+) => { route!(@streaming, |it| it.map_ok(Outgoing::new).boxed(), $($row)+) };
+    (Stream, $($row:tt)+) => { route!(@streaming, |it| it.map_ok(|message| framed(&message)).boxed(), $($row)+) };
     (@$serve:ident, $encode:expr, $service:ident.$handler:ident $method:ident $limit:ident $permission:tt $($fields:tt)?) => {
         single(Arc::clone(&$service), ($method::SHAPE, limits::$limit), $serve, |service, request| Box::pin(async move {
             let request = decode::<<$method as Rpc>::Request>(request)?;

@@ -1,26 +1,32 @@
 //! tonic's part of a call, without the types of its messages. The generated servers would compile it once for each method.
 
 use bytes::Bytes;
-use futures::{future::BoxFuture, stream::BoxStream};
+use futures::{
+    future::BoxFuture,
+    stream::{BoxStream, Empty, empty},
+};
 use kelda_proto::codec::Guard;
 pub(super) use kelda_proto::codec::untyped::{Outgoing, Untyped};
+use tokio::sync::oneshot;
 use tonic::{
     Request, Status,
     server::{Grpc, ServerStreamingService, UnaryService},
 };
 
 use super::{
+    framing::responses,
     measured::Measured,
     methods::{Answered, Answering},
     status::not_decoded,
 };
 
-pub(super) type Responses = BoxStream<'static, Result<Outgoing, Status>>;
+/// Messages with their prefixes.
+pub(super) type Responses = BoxStream<'static, Result<Bytes, Status>>;
 pub(super) type Handling<R> = BoxFuture<'static, Answered<R>>;
 pub(super) type Handler<R> = Box<dyn FnOnce(Request<Bytes>) -> Handling<R> + Send>;
 
 struct Unary(Option<Handler<Outgoing>>);
-struct Streaming(Option<Handler<Responses>>);
+struct Streaming(Option<(Handler<Responses>, oneshot::Sender<Responses>)>);
 
 /// Serves a call with one request and one response.
 pub(super) fn unary(
@@ -32,14 +38,19 @@ pub(super) fn unary(
     Box::pin(async move { Ok(grpc.unary(service, request).await) })
 }
 
-/// Serves a call with one request and a stream of responses.
+/// Serves a call with one request and a stream of responses. tonic reads the request and makes the headers. The body goes past it,
+/// see `framing.rs`.
 pub(super) fn streaming(
     mut grpc: Grpc<Untyped>,
     request: http::Request<Measured>,
     handler: Handler<Responses>,
 ) -> Answering {
-    let service = Streaming(Some(handler));
-    Box::pin(async move { Ok(grpc.server_streaming(service, request).await) })
+    let (sender, mut messages) = oneshot::channel();
+    let service = Streaming(Some((handler, sender)));
+    Box::pin(async move {
+        let response = grpc.server_streaming(service, request).await;
+        Ok(response.map(|refusal| messages.try_recv().map_or(refusal, responses)))
+    })
 }
 
 /// Decodes a request that is within its bounds.
@@ -62,10 +73,17 @@ impl UnaryService<Bytes> for Unary {
 
 impl ServerStreamingService<Bytes> for Streaming {
     type Response = Outgoing;
-    type ResponseStream = Responses;
-    type Future = Handling<Responses>;
+    type ResponseStream = Empty<Result<Outgoing, Status>>;
+    type Future = Handling<Self::ResponseStream>;
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
-        self.0.take().expect("tonic calls it once")(request)
+        let (handler, sender) = self.0.take().expect("tonic calls it once");
+        Box::pin(async move {
+            Ok(handler(request).await?.map(|messages| {
+                // The receiver outlives this future.
+                let _ = sender.send(messages);
+                empty()
+            }))
+        })
     }
 }
