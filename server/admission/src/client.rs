@@ -220,12 +220,12 @@ impl Client {
     pub fn is_busy(&self) -> bool {
         [Kind::Calls, Kind::Streams, Kind::Checks, Kind::Probes]
             .into_iter()
-            .chain([Kind::Authentications, Kind::Polls])
+            .chain([Kind::Authentications, Kind::Polls, Kind::KeyWatches])
             .any(|kind| self.holds(kind))
     }
 
     /// Whether its connection has taken anything of this kind.
-    pub(super) fn holds(&self, kind: Kind) -> bool {
+    pub fn holds(&self, kind: Kind) -> bool {
         self.of_connection(kind).load(Relaxed) > 0
     }
 

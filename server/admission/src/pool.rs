@@ -37,6 +37,12 @@ pub enum Kind {
     Polls,
     /// Streams.
     Streams,
+    /// Watches of keys.
+    KeyWatches,
+    /// Connections that have such a watch.
+    WatchingConnections,
+    /// The partitions and long keys of these watches.
+    WatchedPartitions,
     /// Questions whether the node is well, which are answered at once.
     Checks,
     /// The first health watch of each connection.

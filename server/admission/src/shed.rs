@@ -1,6 +1,6 @@
 //! Overload: what cannot be started at once is refused at once, before it costs anything.
 //!
-//! Unary calls, streams, health checks, and the rest of what watches the node (health watches, reflection and pages) take
+//! Unary calls, streams, watches of keys, health checks, and the rest of what watches the node (health watches, reflection and pages) take
 //! permits of a [`Pool`] each, so that none can starve another. A permit lives as long as the response body, for that is
 //! where a stream lives.
 //!
@@ -33,6 +33,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Requests of what watches the node, at a time.
 const PROBES_MAX: usize = 1024;
 const WATCH: &str = "/grpc.health.v1.Health/Watch";
+const WATCH_KEYS: &str = "/kelda.v1.TableService/WatchKeys";
 
 /// How much may go on at a time, in the node as a whole.
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +42,8 @@ pub struct ShedConfig {
     pub calls_max: usize,
     /// Streams. Default 1024.
     pub streams_max: usize,
+    /// Watches of keys, which do not count as streams. Default 65,536.
+    pub watches_max: usize,
 }
 
 impl Default for ShedConfig {
@@ -48,6 +51,7 @@ impl Default for ShedConfig {
         Self {
             calls_max: 4096,
             streams_max: 1024,
+            watches_max: 65_536,
         }
     }
 }
@@ -59,6 +63,7 @@ pub(super) struct ShedLayer {
     metrics: Arc<Metrics>,
     calls: Arc<Pool>,
     streams: Arc<Pool>,
+    key_watches: Arc<Pool>,
     polls: Arc<Pool>,
     checks: Arc<Pool>,
     watches: Arc<Pool>,
@@ -80,6 +85,7 @@ impl ShedLayer {
             metrics,
             calls: Pool::new(Kind::Calls, config.calls_max),
             streams: Pool::new(Kind::Streams, config.streams_max),
+            key_watches: Pool::new(Kind::KeyWatches, config.watches_max),
             checks: Pool::new(Kind::Checks, PROBES_MAX),
             // The limit of connections bounds them.
             watches: Pool::new(Kind::Watches, usize::MAX),
@@ -129,6 +135,8 @@ impl ShedLayer {
             (&self.watches, Shed::Probe, "health watches")
         } else if self.pages || method.probe {
             (&self.probes, Shed::Probe, "probes")
+        } else if method.streaming && path == WATCH_KEYS {
+            (&self.key_watches, Shed::Watch, "watches")
         } else if method.streaming {
             (&self.streams, Shed::Stream, "streams")
         } else {
@@ -148,7 +156,11 @@ pub(super) fn overloaded(full: Full, what: &'static str) -> Reply {
         "node" => "has",
         _ => "has its share of",
     };
-    let message = format!("the {whose} {has} {limit} {what} in flight: wait and try again");
+    let remedy = match what {
+        "calls" | "streams" | "watches" => format!(", or raise --{what}-max"),
+        _ => String::new(),
+    };
+    let message = format!("the {whose} {has} {limit} {what} in flight: wait and try again{remedy}");
     Reply::new(ErrorReason::Overloaded, message)
         .with("limit", &limit)
         .with_quota(what)
@@ -266,6 +278,7 @@ mod tests {
         let config = ShedConfig {
             calls_max: 1,
             streams_max: 1,
+            ..ShedConfig::default()
         };
         spawn(ShedLayer::new(methods(), Arc::clone(metrics), config))
     }

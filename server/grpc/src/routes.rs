@@ -61,7 +61,7 @@ impl Routes {
             partitions,
             unread_timeout: options.unread_timeout,
         };
-        let contract = contract(broker, stopping, consume);
+        let contract = contract(broker, stopping, consume, options);
         let (reflection_v1, reflection_v1alpha) = reflection::services(kelda_proto::DESCRIPTORS);
         let names = SERVICE_NAMES.to_vec();
         let health_list = HealthList {
@@ -89,6 +89,7 @@ fn contract(
     broker: &Broker,
     stopping: &CancellationToken,
     consume: Consume,
+    options: &Options,
 ) -> HashMap<&'static str, Route> {
     let produce = Produce {
         producer: Arc::clone(broker.producer()),
@@ -128,7 +129,7 @@ fn contract(
     JobApi::new(broker).add_to(&mut routes);
     Schemas(Arc::clone(broker.schemas())).add_to(&mut routes);
     StatsApi(Arc::clone(broker.stats())).add_to(&mut routes);
-    TableApi::new(broker, &consume).add_to(&mut routes);
+    TableApi::new(broker, stopping, options).add_to(&mut routes);
     TransactionApi::new(broker).add_to(&mut routes);
     backup.add_to(&mut routes);
     cluster.add_to(&mut routes);

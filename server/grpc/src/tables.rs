@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::{FutureExt as _, StreamExt as _, stream};
-use kelda_admission::{Client, Pool, auth::Authorizer};
+use kelda_admission::{Client, Kind, Pool, Taken, auth::Authorizer};
 use kelda_broker::{
     Broker, Error, KEYS_PAGE_BYTES_MAX, KeyReader, KeyWrite, Producer, Proof, Quotas, Tables,
     Throttle, may,
@@ -14,12 +14,13 @@ use kelda_proto::{
     internal::v1::KeyCondition,
     v1::{self, delete_key_request, put_key_request::Condition},
 };
+use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, body::Body};
 
 use super::{
+    Options,
     answers::{List, room_of},
-    consume::Consume,
     consume_stream::Share,
     framing::{Requests, Single, refuse_compression, single_response},
     methods::*,
@@ -29,27 +30,64 @@ use super::{
     status::status,
 };
 
+/// A watch takes about so much memory for each of its partitions.
+const PARTITION_BYTES: usize = 256;
+/// Watches may have so many further partitions on average.
+const PARTITIONS_PER_WATCH: usize = 16;
+
 /// Reads and writes by key.
 pub(super) struct TableApi {
     tables: Arc<Tables>,
     producer: Arc<Producer>,
     quotas: Arc<Quotas>,
     catalog: CatalogGroup,
+    /// Watches have these two pools of their own, so that they never crowd out other calls.
     partitions: Arc<Pool>,
+    connections: Arc<Pool>,
     stopping: CancellationToken,
 }
 
 impl TableApi {
-    /// Its watches share the limits of the streams of `consume`.
-    pub(super) fn new(broker: &Broker, consume: &Consume) -> Self {
+    pub(super) fn new(broker: &Broker, stopping: &CancellationToken, options: &Options) -> Self {
+        let partitions = PARTITIONS_PER_WATCH.saturating_mul(options.stack.shed.watches_max);
+        let partitions = partitions.max(options.partitions_read_max);
+        let connections = options.connections_max - options.connections_max / 4;
         Self {
             tables: Arc::clone(broker.tables()),
             producer: Arc::clone(broker.producer()),
             quotas: Arc::clone(broker.quotas()),
             catalog: broker.catalog().clone(),
-            partitions: Arc::clone(&consume.partitions),
-            stopping: consume.stopping.clone(),
+            partitions: Pool::new(Kind::WatchedPartitions, partitions),
+            connections: Pool::new(Kind::WatchingConnections, connections),
+            stopping: stopping.clone(),
         }
+    }
+
+    /// Takes room for a watch, beyond its permit.
+    fn admit_watch(
+        &self,
+        request: &Request<v1::WatchKeysRequest>,
+        partitions: usize,
+    ) -> Result<(Share, Taken), Error> {
+        let client = Client::of(request.extensions());
+        // A watch keeps its key, and over HTTP also its headers.
+        let mut bytes = request.get_ref().encoded_len();
+        if request.extensions().get::<Translated>().is_some() {
+            let headers = request.metadata().as_ref().iter();
+            bytes += headers.fold(0, |sum, (name, it)| sum + name.as_str().len() + it.len());
+        }
+        let share = Share::new(&self.partitions, &client);
+        let fitting = share.fit(partitions + bytes / PARTITION_BYTES);
+        fitting.map_err(|_| Error::Overloaded {
+            limit: "partitions of watches, which --watches-max bounds",
+        })?;
+        let connection = Taken::new(&self.connections, &client);
+        if !client.holds(Kind::WatchingConnections) {
+            connection.add(1).map_err(|_| Error::Overloaded {
+                limit: "connections with watches, which --connections-max bounds",
+            })?;
+        }
+        Ok((share, connection))
     }
 
     async fn put(self: Arc<Self>, request: Incoming) -> Result<http::Response<Body>, Status> {
@@ -196,12 +234,14 @@ impl TableService for TableApi {
     async fn watch_keys(&self, (proof, request): Call<WatchKeys>) -> Reply<WatchKeys> {
         let (asked, failed) = (request.get_ref(), |error: Error| status(&error));
         let reader = self.reader(&request, proof, asked.topic_id).await?;
-        let share = Share::new(&self.partitions, &Client::of(request.extensions()));
-        share.fit(reader.partitions_of(asked)).map_err(failed)?;
+        let taken = self.admit_watch(&request, reader.partitions_of(asked));
+        let taken = taken.map_err(failed)?;
         let watch = reader.watch(asked).await.map_err(failed)?;
-        let state = (watch, room_of(&request), self.stopping.clone(), share);
+        // All watches would contend for the lock of the server's token.
+        let stopping = self.stopping.child_token();
+        let state = Box::new((watch, room_of(&request), stopping, taken));
         let messages = stream::try_unfold(state, move |mut state| async move {
-            let (watch, answer, stopping, _share) = &mut state;
+            let (watch, answer, stopping, _taken) = &mut *state;
             let next = stopping.run_until_cancelled(watch.next(answer)).await;
             let message = next.unwrap_or(Err(Error::NotReady)).map_err(failed)?;
             Ok(Some((message, state)))

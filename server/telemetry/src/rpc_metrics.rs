@@ -42,6 +42,8 @@ pub enum Shed {
     Call,
     /// A stream.
     Stream,
+    /// A watch of keys.
+    Watch,
     /// A question about health or reflection, or a page.
     Probe,
     /// A connection.
@@ -51,9 +53,10 @@ pub enum Shed {
 }
 
 impl Shed {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::Call,
         Self::Stream,
+        Self::Watch,
         Self::Probe,
         Self::Connection,
         Self::Request,
@@ -63,6 +66,7 @@ impl Shed {
         let kind = match self {
             Self::Call => "call",
             Self::Stream => "stream",
+            Self::Watch => "watch",
             Self::Probe => "probe",
             Self::Connection => "connection",
             Self::Request => "request",

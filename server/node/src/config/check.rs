@@ -259,6 +259,7 @@ impl Config {
         require(self.connections_max > 0, "--connections-max must not be 0");
         require(self.calls_max > 0, "--calls-max must not be 0");
         require(self.streams_max > 0, "--streams-max must not be 0");
+        require(self.watches_max > 0, "--watches-max must not be 0");
         require(
             self.metrics_topics_max <= METRICS_TOPICS_MAX,
             "--metrics-topics-max must be at most 10000",

@@ -287,6 +287,9 @@ pub struct Config {
     /// Maximum number of concurrent streams; more are refused
     #[arg(long, value_name = "N", default_value = "1024", help_heading = LIMITS)]
     pub streams_max: usize,
+    /// Maximum number of concurrent watches of keys, which do not count as streams; more are refused
+    #[arg(long, value_name = "N", default_value = "65536", help_heading = LIMITS)]
+    pub watches_max: usize,
     /// How long running calls may take to finish when the node stops
     #[arg(long, value_name = "DURATION", value_parser = duration::duration, default_value = "10s", help_heading = LIMITS)]
     pub stop_timeout: Duration,

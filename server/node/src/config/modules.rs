@@ -102,6 +102,7 @@ impl Config {
             shed: middleware::ShedConfig {
                 calls_max: self.calls_max,
                 streams_max: self.streams_max,
+                watches_max: self.watches_max,
             },
             receive_bytes_max: self.receive_bytes,
             answer_bytes_max: self.answer_bytes,
