@@ -4,6 +4,7 @@ mod batches;
 mod limits;
 mod lists;
 mod recovery;
+mod watches;
 mod writes;
 
 use kelda_proto::v1::{self, ErrorReason, put_key_request::Condition};

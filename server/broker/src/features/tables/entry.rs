@@ -1,11 +1,12 @@
 //! Makes the entries of responses from stored records.
 
+use bytes::Bytes;
 use kelda_proto::{
     batch::{QueueFields, queue_fields},
     internal::v1::TableRequest,
     v1::{Header, KeyEntry, LogRecord},
 };
-use kelda_types::Amount;
+use kelda_types::{Amount, PartitionNumber};
 use prost::Message as _;
 
 use crate::produce::conditional::EXPIRED_HEADER;
@@ -20,11 +21,19 @@ pub(super) struct Entries {
 
 impl Entries {
     pub(super) fn new(request: &TableRequest) -> Self {
+        let most = Amount {
+            records: request.entries_max.into(),
+            bytes: request.bytes_max,
+        };
+        Self::at_most(PartitionNumber(request.partition), most)
+    }
+
+    pub(super) fn at_most(partition: PartitionNumber, most: Amount) -> Self {
         Self {
             taken: Vec::new(),
-            partition: request.partition,
-            count_max: request.entries_max as usize,
-            bytes_left: request.bytes_max,
+            partition: partition.0,
+            count_max: most.records as usize,
+            bytes_left: most.bytes,
         }
     }
 
@@ -58,6 +67,15 @@ pub(super) fn entry(encoded: &[u8], offset: i64, append_time_ms: i64) -> KeyEntr
         revision: Some(offset),
         partition: 0,
     }
+}
+
+/// A copy for keeping. The entry of another node is a part of its whole response.
+pub(super) fn detached(entry: &KeyEntry) -> KeyEntry {
+    KeyEntry::decode(Bytes::from(entry.encode_to_vec())).expect("it has just been encoded")
+}
+
+pub(super) fn revision(entry: &KeyEntry) -> u64 {
+    entry.revision().cast_unsigned()
 }
 
 /// A key expires when a queue would drop its record.

@@ -3,9 +3,11 @@
 //! A read goes to `leader.rs` at the key's partition. A write is a produce, whose condition the leader checks in
 //! `log/accumulator/conditions.rs`.
 
+mod backlog;
 mod batch_get;
 mod entry;
 mod expiry;
+mod feed;
 mod get;
 pub(crate) mod index;
 mod indexer;
@@ -22,6 +24,7 @@ mod writes;
 
 use std::sync::Arc;
 
+use feed::Feeds;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use get::Getter;
 use index::Budget;
@@ -59,6 +62,7 @@ pub struct Tables {
     metrics: Arc<Metrics>,
     budget: Arc<Budget>,
     getter: Getter,
+    feeds: Feeds,
 }
 
 impl Tables {
@@ -86,6 +90,7 @@ impl Tables {
             metrics,
             budget,
             getter: Getter::new(),
+            feeds: Feeds::new(reader.for_client(Arc::default())),
         }
     }
 

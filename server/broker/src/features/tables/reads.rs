@@ -24,7 +24,7 @@ use crate::{
 };
 
 const PAGE_SIZE_DEFAULT: u64 = 1000;
-const PAGE_SIZE_MAX: u64 = 10_000;
+pub(super) const PAGE_SIZE_MAX: u64 = 10_000;
 pub(super) const PAGE_BYTES: u64 = 1 << 20;
 /// The memory of a page of keys, whose last entry may be the largest record.
 pub const KEYS_PAGE_BYTES_MAX: usize = PAGE_BYTES as usize + RECORD_BYTES_MAX;

@@ -53,9 +53,12 @@ pub(super) async fn scan(
         let unread = revision.filter(|it| *it >= from);
         (next, needed) = (unread.map_or(changes, |it| it.min(changes)), indexed);
     }
+    // The value of one key is in the first batch.
+    let is_one_value = asked.is_exact && next < changes;
+    let bytes_max = if is_one_value { 0 } else { READ_BYTES };
     let sources = loop {
         next = next.max(log.bounds().log_start);
-        match reader.local_reader(log).sources(next, READ_BYTES).await {
+        match reader.local_reader(log).sources(next, bytes_max).await {
             Err(Error::OffsetOutOfRange { log_start, .. }) if log_start > next => {}
             sources => break sources?,
         }
