@@ -14,6 +14,7 @@ use crate::format::names;
 
 const EXPECTED: &str =
     "expected a directory, s3://bucket/prefix, gs://bucket/prefix or az://container/prefix";
+const NOT_EXPANDED: &str = "the path has a variable or a user's home, which only a shell expands: write the full path, or create that directory first";
 
 /// A directory, or a prefix in a bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,9 +60,9 @@ impl FromStr for Location {
 }
 
 impl Location {
-    /// Reads the value of `--tier`. It does not look at the directory, whose mount may hang.
+    /// Reads the value of `--tier`. It does not look at the directory, whose mount may hang, unless its name has a variable.
     pub fn of_tier(text: &str) -> Result<Self, &'static str> {
-        match Self::parse(text, |meant, _| Self::Directory(meant))? {
+        match Self::parse(text, tier_directory)? {
             // Other programs take keys there, and logs show the location.
             Self::Bucket { prefix, .. } if prefix.contains('?') => {
                 Err("a bucket takes its settings from variables, not from a query")
@@ -99,11 +100,12 @@ impl Location {
             ("file", None) if rest.starts_with('/') => Ok(directory(decoded(rest), text)),
             (_, Some(_)) => Err(EXPECTED),
             _ if text.is_empty() => Err(EXPECTED),
-            // A timer has no shell that would expand the tilde.
-            _ => Ok(match from_home(text, std::env::home_dir()) {
-                Some(path) => directory(path, text),
-                None => Self::Directory(text.into()),
-            }),
+            // A timer has no shell that would expand the path.
+            _ => match from_home(text, std::env::home_dir()) {
+                Some(path) => Ok(directory(path, text)),
+                None if is_for_shell(text) && !Path::new(text).is_dir() => Err(NOT_EXPANDED),
+                None => Ok(Self::Directory(text.into())),
+            },
         }
     }
 }
@@ -131,12 +133,21 @@ fn directory(meant: PathBuf, literal: &str) -> Location {
     Location::Directory(if has_backups { literal.into() } else { meant })
 }
 
-/// Nothing unless the path starts with `~`, and the home is known.
+/// Release 0.4 took `$HOME` literally. Its objects stay in use where it has put them.
+fn tier_directory(meant: PathBuf, literal: &str) -> Location {
+    let is_in_use = literal.starts_with('$') && Path::new(literal).is_dir();
+    Location::Directory(if is_in_use { literal.into() } else { meant })
+}
+
+/// Nothing unless the path starts with the home directory, and that is known. The settings of a node have the same names for it.
 pub(super) fn from_home(path: &str, home: Option<PathBuf>) -> Option<PathBuf> {
-    let rest = path
-        .strip_prefix('~')
-        .filter(|it| it.is_empty() || it.starts_with('/'))?;
-    Some(home?.join(rest.trim_start_matches('/')))
+    let (first, rest) = path.split_once('/').unwrap_or((path, ""));
+    let home = home.filter(|_| matches!(first, "~" | "$HOME" | "${HOME}"))?;
+    Some(home.join(rest.trim_start_matches('/')))
+}
+
+fn is_for_shell(path: &str) -> bool {
+    path.starts_with(['~', '$']) || path.contains("/$")
 }
 
 impl fmt::Display for Location {
@@ -179,6 +190,8 @@ mod tests {
         let home = |path| from_home(path, Some("/home/a".into()));
         assert_eq!(home("~//b"), Some("/home/a/b".into()));
         assert_eq!(home("~b"), None);
+        assert_eq!(read("~/b"), read("${HOME}/b"));
+        assert_eq!(Location::of_tier("$HOME/b"), Ok(read("~/b")));
     }
 
     #[test]
@@ -222,6 +235,8 @@ mod tests {
             "az://container@account",
             "ftp://a",
             "file://a",
+            "~b",
+            "$BACKUPS/a",
         ] {
             assert!(read(wrong).is_err(), "{wrong}");
         }

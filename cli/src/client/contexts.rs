@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, env, io::ErrorKind, path::PathBuf};
 
-use kelda_server::config::secrets;
+use kelda_server::config::{self, secrets};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -163,7 +163,7 @@ fn path() -> Option<PathBuf> {
     // Not the home directory of the user database: a process with an empty environment has asked for no context.
     let home = env::var_os("HOME").filter(|it| !it.is_empty());
     let base = given
-        .map(PathBuf::from)
+        .map(|it| config::path::file(&it))
         .or(home.map(|it| PathBuf::from(it).join(".config")))?;
     Some(base.join("kelda/contexts.json"))
 }

@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf};
 
 use clap::{Args, CommandFactory};
 
-use crate::{arguments::Arguments, failure::Failure};
+use crate::{arguments::Arguments, failure::Failure, parse::path::directory};
 
 /// Write a man page for each command into a directory
 ///
@@ -12,6 +12,7 @@ use crate::{arguments::Arguments, failure::Failure};
 #[derive(Debug, Args)]
 pub(crate) struct ManPages {
     /// Directory for the pages; it is created if it is missing
+    #[arg(value_parser = directory)]
     directory: PathBuf,
 }
 

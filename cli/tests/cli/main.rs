@@ -20,6 +20,7 @@ mod memory;
 mod mistakes;
 mod nginx;
 mod outages;
+mod paths;
 mod pipes;
 mod produce;
 mod proxy;

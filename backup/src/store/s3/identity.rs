@@ -217,7 +217,7 @@ impl Chooser<'_> {
             return Ok(None);
         };
         let token = match variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
-            Some(file) => Some(Token::File(file.text.into())),
+            Some(file) => Some(Token::File(self.environment.path(&file.text))),
             None => {
                 let token = variable("AWS_CONTAINER_AUTHORIZATION_TOKEN");
                 token.map(|it| it.header()).transpose()?.map(Token::Fixed)

@@ -38,6 +38,7 @@ use crate::{
     failure::Failure,
     files::unwritable,
     output::{counted, write_line, write_stderr, write_stdout},
+    parse::path::new_file,
     printable::printable_lines,
 };
 
@@ -54,7 +55,7 @@ pub(crate) struct Export {
     #[arg(long, value_name = "PREFIX", value_parser = prefix)]
     prefix: Vec<String>,
     /// Create this file instead of printing it, with the descriptor sets in the folder schemas beside it
-    #[arg(long, short, value_name = "FILE")]
+    #[arg(long, short, value_name = "FILE", value_parser = new_file())]
     file: Option<PathBuf>,
 }
 

@@ -21,7 +21,7 @@ use crate::{
     failure::Failure,
     files,
     output::{Output, OutputOption, write_stderr},
-    parse::duration::duration,
+    parse::{duration::duration, path::new_file},
 };
 
 /// Create a token, and grant permissions to its principal
@@ -43,7 +43,7 @@ pub(crate) struct Create {
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
     /// Write the secret to this file with mode 600, instead of printing it; replaces the file
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = new_file())]
     token_out: Option<PathBuf>,
     #[command(flatten)]
     output: OutputOption,

@@ -12,6 +12,7 @@ use kelda_validate::{VALIDATE_PROTO, VALIDATE_PROTO_PATH};
 use crate::{
     failure::Failure,
     output::{write_line, write_stdout},
+    parse::path::directory,
 };
 
 /// Print buf/validate/validate.proto, which your code generator needs for a schema with rules; needs no broker
@@ -21,7 +22,7 @@ use crate::{
 #[derive(Debug, Args)]
 pub(crate) struct ValidateProto {
     /// Write it to DIR/buf/validate/validate.proto instead, where protoc -I DIR finds it
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", value_parser = directory)]
     dir: Option<PathBuf>,
 }
 

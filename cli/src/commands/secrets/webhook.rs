@@ -10,6 +10,7 @@ use crate::{
     failure::Failure,
     files::{self, Content},
     output::write_line,
+    parse::path::new_file,
 };
 
 const EXAMPLES: &str = "\
@@ -21,7 +22,7 @@ Examples:
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Webhook {
     /// The file to create; only you can read it
-    #[arg(value_name = "FILE")]
+    #[arg(value_name = "FILE", value_parser = new_file())]
     file: PathBuf,
 }
 
