@@ -83,6 +83,7 @@ final class MemberLoop {
   /** Runs until the member has ended, and no handler runs. Returns its error, or null. */
   Throwable run() {
     try {
+      topicCheck.start();
       while (true) {
         long wakeAt;
         synchronized (session) {
@@ -234,9 +235,6 @@ final class MemberLoop {
       boolean needsFilter = welcome == null && !session.hello().getHello().getFilter().isEmpty();
       if (needsFilter && !knowsFilters(event.getWelcome())) {
         throw KeldaException.ignored("filter");
-      }
-      if (welcome == null) {
-        topicCheck.start();
       }
       welcome = event.getWelcome();
       if (welcome.getHeartbeatIntervalMs() < 1 || welcome.getSilenceMsMax() < 1) {
