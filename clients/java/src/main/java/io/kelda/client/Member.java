@@ -301,8 +301,8 @@ public final class Member implements AutoCloseable {
     }
 
     /**
-     * Sets how many records may wait for a handler. By default a queue fetches about 100 ms of work
-     * ahead, up to 256 records, and LOG mode 1,000 for each handler.
+     * Sets how many records may wait for a handler. By default a queue fetches work for about 100
+     * ms or two round trips, up to 256 records, and LOG mode 1,000 for each handler.
      *
      * @param records 0 to 10,000; they take about 16 MiB at most
      * @return this builder

@@ -15,7 +15,8 @@ final class Prefetch {
   private static final int LOG_HANDLERS_MAX = 32;
 
   private static final int QUEUE_RECORDS_MAX = 256;
-  private static final double WORK_NANOS = 100e6;
+  private static final long WORK_MS = 100;
+  private static final long WORK_MS_MAX = 2_000;
   private static final double NEWEST_WEIGHT = 0.2;
 
   /** Ten times the work that is fetched ahead, so that a short pause releases nothing. */
@@ -35,6 +36,9 @@ final class Prefetch {
 
   private boolean isStuck;
 
+  /** The shortest so far. */
+  private long roundTrip = Clock.NEVER;
+
   Prefetch(Capacity capacity, Backlog backlog) {
     this.capacity = capacity;
     this.backlog = backlog;
@@ -47,8 +51,8 @@ final class Prefetch {
   }
 
   int ofQueue() {
-    double fitting =
-        nanos > WORK_NANOS ? 0 : capacity.concurrency() * WORK_NANOS / Math.max(1, nanos);
+    double work = workAhead() * 1e6;
+    double fitting = nanos > work ? 0 : capacity.concurrency() * work / Math.max(1, nanos);
     return isStuck ? 0 : capacity.prefetch().orElse((int) Math.min(ceiling, fitting));
   }
 
@@ -59,7 +63,10 @@ final class Prefetch {
   }
 
   /** The leases of records run while they are on the link, where nobody can extend them. */
-  void confirm(long waited) {
+  void confirm(long waited, boolean isRoundTrip) {
+    if (isRoundTrip) {
+      roundTrip = Math.min(roundTrip, waited);
+    }
     if (waited > LATE_CONFIRM_MS) {
       ceiling /= 2;
     }
@@ -98,7 +105,13 @@ final class Prefetch {
       return areOverdue ? 0 : Clock.NEVER;
     }
     Job next = backlog.next();
-    return WAIT_MS_MAX + (next == null ? lastStart : Math.min(lastStart, next.arrivedAt()));
+    long since = next == null ? lastStart : Math.min(lastStart, next.arrivedAt());
+    return since + WAIT_MS_MAX + workAhead() - WORK_MS;
+  }
+
+  /** Credit goes out in halves, so one half must last for a round trip. */
+  private long workAhead() {
+    return roundTrip == Clock.NEVER ? WORK_MS : Math.clamp(2 * roundTrip, WORK_MS, WORK_MS_MAX);
   }
 
   /** In a queue, only a handler that has lost its lease blocks a lane, and it may never return. */

@@ -57,6 +57,9 @@ final class Session {
   /** Queues: since when it waits for the next confirm. */
   private long confirmOwedAt;
 
+  /** Whether the message for that confirm was sent then. */
+  private boolean isRoundTrip;
+
   private final Backoff backoff = new Backoff();
 
   /** When the commits that the broker could not check are sent again. */
@@ -129,6 +132,7 @@ final class Session {
     leases.release(prefetch.shed(now));
     if (unconfirmed.isEmpty()) {
       confirmOwedAt = now;
+      isRoundTrip = true;
     }
     leases.extend(leaseLength, now);
     return overdue;
@@ -402,8 +406,9 @@ final class Session {
       throw KeldaException.protocol("a confirm is out of order");
     }
     SubscribeRequest message = unconfirmed.remove(0);
-    prefetch.confirm(now - confirmOwedAt);
+    prefetch.confirm(now - confirmOwedAt, isRoundTrip);
     confirmOwedAt = now;
+    isRoundTrip = false;
     sentCount--;
     GroupOutcome outcome = confirm.getOutcome();
     Set<Integer> refused = new HashSet<>(outcome.getRefusedIndexesList());

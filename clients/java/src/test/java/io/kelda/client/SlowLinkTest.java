@@ -10,10 +10,14 @@ import io.grpc.Status;
 import io.kelda.v1.ConsumeServiceGrpc;
 import io.kelda.v1.GetTopicRequest;
 import io.kelda.v1.GetTopicResponse;
+import io.kelda.v1.RedeliveryCause;
 import io.kelda.v1.SubscribeResponse;
 import io.kelda.v1.TopicServiceGrpc;
 import java.io.IOException;
+import java.time.Instant;
+import java.util.Collections;
 import java.util.List;
+import java.util.OptionalInt;
 import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -101,6 +105,23 @@ class SlowLinkTest {
     assertEquals(256 << 10, window.limit());
     window.acknowledge(256 << 10, window.limit(), 5);
     assertEquals(512 << 10, window.limit());
+  }
+
+  @Test
+  void thePrefetchCoversTheShortestRoundTripAndShrinksAfterALateConfirm() {
+    var prefetch = new Prefetch(new Capacity(1, 1, OptionalInt.empty(), 0), null);
+    var record = new StoredRecord("t", 0, 1, 1, Instant.EPOCH, Fixtures.record("k", "v"));
+    var job =
+        new Backlog.Job(null, 1, 0, RedeliveryCause.REDELIVERY_CAUSE_UNSPECIFIED, 0, null, record);
+    var run = new Run(Collections.nCopies(200, job), 0);
+    run.nanos = 200 * 10_000_000L;
+    prefetch.measure(run, true);
+    assertEquals(10, prefetch.ofQueue());
+    prefetch.confirm(600, true);
+    prefetch.confirm(1_000, true);
+    assertEquals(120, prefetch.ofQueue());
+    prefetch.confirm(8_000, false);
+    assertEquals(100, prefetch.ofQueue());
   }
 
   @Test
