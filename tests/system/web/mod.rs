@@ -4,5 +4,6 @@ mod budgets;
 pub(crate) mod client;
 mod connect;
 mod idempotency;
+mod proxies;
 mod rest;
 mod stats;
