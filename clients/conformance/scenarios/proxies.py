@@ -29,7 +29,7 @@ async def behind(case: Case, kind: type[ReverseProxy], ports: list[int], timeout
 
 
 async def carries_bulk(case: Case, kind: type[ReverseProxy]) -> ReverseProxy:
-    proxy, topic = await all_of(behind(case, kind, case.cluster.ports), case.topic(replicas=1))
+    proxy, topic = await behind(case, kind, case.cluster.ports), await case.topic(replicas=1)
     driver, texts = await case.driver(proxy.addresses, timeout_ms=None), noise(BULK_BYTES)
     producer = await driver.open("producer", topic, **PRODUCER_DEFAULTS)
     request = await driver.send(producer, list(map(record, texts)))
