@@ -240,7 +240,11 @@ impl Produce {
             },
             compression: self.compression.into(),
             batch_bytes: self.batch_bytes,
-            delivery_timeout: self.delivery_timeout,
+            delivery_timeout: match self.delivery_timeout.as_millis() {
+                // The default, which a slow link extends.
+                30_000 => kelda_client::soft_timeout(30),
+                _ => self.delivery_timeout,
+            },
             // --timeout limits it.
             ack_timeout: Duration::MAX,
             topic_id: self.topic_id,
