@@ -77,7 +77,8 @@ pub(super) fn check(config: &ScheduleConfig) -> Result<(), Error> {
 }
 
 pub(super) fn first_tick(config: &ScheduleConfig, after_ms: i64) -> Result<i64, Error> {
-    let first = Timetable::new(config, after_ms)?.after(after_ms);
+    let timetable = Some(Timetable::new(config, after_ms)?).filter(|it| it.has_a_day(after_ms));
+    let first = timetable.and_then(|it| it.after(after_ms));
     first.ok_or_else(|| {
         Error::invalid(
             "config.cron",

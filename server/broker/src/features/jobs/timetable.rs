@@ -1,8 +1,8 @@
 //! When a schedule ticks, and which ticks get a job. Times are milliseconds since the Unix epoch.
 
-use std::ops::RangeInclusive;
+use std::{iter::successors, ops::RangeInclusive};
 
-use croner::Cron;
+use croner::{Cron, Weekday};
 use jiff::{Timestamp, ZonedDateTime, tz::TimeZone};
 use kelda_proto::v1::{MissedTicks, ScheduleConfig};
 use kelda_types::parse::{duration::duration, text::clean};
@@ -62,6 +62,24 @@ impl Timetable {
             Ok(ms) => return Ok(Self::Interval(ms)),
         };
         Err(Error::invalid("config.cron", rule))
+    }
+
+    /// Whether its fields for days match any day within its reach. Otherwise `croner` searches thousands of years, whatever the last
+    /// year of the expression is.
+    pub(super) fn has_a_day(&self, now_ms: i64) -> bool {
+        let Self::Cron(cron, zone) = self else {
+            return true;
+        };
+        let today = local(now_ms, zone).map(|it| it.date());
+        let days = successors(today, |it| it.tomorrow().ok());
+        days.take((SEARCH_YEARS as usize + 1) * 366).any(|it| {
+            let weekday = it.weekday().to_sunday_zero_offset() as u32;
+            let (year, month, day) = (it.year().into(), it.month() as u32, it.day() as u32);
+            let matches =
+                cron.pattern
+                    .day_match(year, month, day, Weekday::from_days_from_sunday(weekday));
+            matches.unwrap_or(false)
+        })
     }
 
     /// The first tick after a time.
@@ -130,6 +148,13 @@ mod tests {
             ..Default::default()
         };
         Timetable::new(&config, at("01-01T00:00")).unwrap()
+    }
+
+    #[test]
+    fn days_that_never_come_are_found_without_a_search() {
+        let has_a_day = |text| cron(text, "UTC").has_a_day(at("01-01T00:00"));
+        assert!(!has_a_day("0 0 0 1 * +MON#5"));
+        assert!(has_a_day("0 0 0 29 * +MON#5") && has_a_day("0 0 29 2 *"));
     }
 
     #[test]
