@@ -284,6 +284,11 @@ impl TopicService for Topics {
     }
 
     async fn verify_tier(&self, (proof, request): Call<VerifyTier>) -> Reply<VerifyTier> {
-        respond(self.topics.verify_tier(&proof, request.into_inner()).await)
+        let client = Client::of(request.extensions());
+        respond(
+            self.topics
+                .verify_tier(&proof, &client, request.into_inner())
+                .await,
+        )
     }
 }

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
+use kelda_admission::Client;
 use kelda_consensus::peers::{CallError, PeerClient};
 use kelda_machine::protocol::FOURTH;
 use kelda_proto::{
@@ -25,6 +26,7 @@ impl TopicAdmin {
     pub async fn verify_tier(
         &self,
         proof: &Proof<may::Manage>,
+        client: &Client,
         mut request: VerifyTierRequest,
     ) -> Result<VerifyTierResponse, Error> {
         self.readiness.check()?;
@@ -41,6 +43,8 @@ impl TopicAdmin {
         }
         self.lookup.require_protocol(FOURTH).await?;
         request.topic_id = Some(handle.topic.id.0);
+        // A leader has few turns, and one caller must not fill the line in front of them.
+        let _turn = client.scan_turn().await;
         self.router.call_leader(&(), &request).await
     }
 
