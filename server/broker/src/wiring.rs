@@ -162,7 +162,8 @@ impl Broker {
             lookup: lookup(), transactions: transactions(), quotas: quotas(), metrics: metrics(),
             authenticator: resources.authenticator.clone(),
         };
-        let residents: Vec<Arc<dyn Resident>> = vec![Arc::new(WriterKeeper), Arc::new(scheduler)];
+        let writer_keeper = WriterKeeper { lookup: lookup(), auth };
+        let residents: Vec<Arc<dyn Resident>> = vec![Arc::new(writer_keeper), Arc::new(scheduler)];
         let host = Host::new(resources, lookup(), participants(), groups(), reader.clone(), residents);
         let host = shared(host);
         let cuts = Cuts {

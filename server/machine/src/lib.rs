@@ -3,8 +3,8 @@
 //!
 //! Commands come from a committed log: `apply` never fails and never panics, whatever they hold. Their rules are
 //! part of the storage format, because a log written by one version is applied again by the next: a change of a
-//! rule or of a constant here needs a new format version. Only [`placement`], [`consumer_group`], [`transaction`] and the passes of
-//! [`compaction`] are free to change: what they decide goes into commands before they are proposed.
+//! rule or of a constant here needs a new format version. Only [`placement`], [`consumer_group`], [`transaction`], [`share`] and
+//! the passes of [`compaction`] are free to change: what they decide goes into commands before they are proposed.
 //! Start reading at [`partition`].
 
 pub mod access;
@@ -16,6 +16,7 @@ pub mod partition;
 pub mod placement;
 pub mod protocol;
 pub mod recovery;
+pub mod share;
 pub mod succession;
 pub mod table;
 pub mod topic_config;

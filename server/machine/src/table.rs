@@ -16,7 +16,8 @@ pub type Rows = BTreeMap<Bytes, Bytes>;
 /// See the module. A clone shares the rows of each consumer group until they change, so it is quick even with large queues.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
-    groups: BTreeMap<String, Arc<Rows>>,
+    /// The rows of each consumer group, and their size.
+    groups: BTreeMap<String, (Arc<Rows>, usize)>,
     bytes: usize,
 }
 
@@ -45,20 +46,22 @@ impl Table {
     /// Sets or deletes a row, and returns its old value.
     fn set(&mut self, group: &str, key: &[u8], value: Option<Bytes>) -> Option<Bytes> {
         let size = |value: &Bytes| key.len() + value.len() + FRAMING_BYTES;
-        let rows = self.groups.entry(group.to_owned()).or_insert_with(|| {
-            self.bytes += group.len() + FRAMING_BYTES;
-            Arc::default()
-        });
+        let (rows, bytes) = self.groups.entry(group.to_owned()).or_default();
         let rows = Arc::make_mut(rows);
-        self.bytes += value.as_ref().map_or(0, size);
+        self.bytes -= *bytes;
+        if rows.is_empty() {
+            *bytes = group.len() + FRAMING_BYTES;
+        }
+        *bytes += value.as_ref().map_or(0, size);
         let old = match value {
             Some(value) => rows.insert(Bytes::copy_from_slice(key), value),
             None => rows.remove(key),
         };
-        self.bytes -= old.as_ref().map_or(0, size);
+        *bytes -= old.as_ref().map_or(0, size);
         if rows.is_empty() {
             self.groups.remove(group);
-            self.bytes -= group.len() + FRAMING_BYTES;
+        } else {
+            self.bytes += *bytes;
         }
         old
     }
@@ -68,9 +71,14 @@ impl Table {
         self.bytes
     }
 
+    /// The part of one consumer group in that size.
+    pub fn bytes_of(&self, group: &str) -> usize {
+        self.groups.get(group).map_or(0, |it| it.1)
+    }
+
     /// The rows of a consumer group that has any.
     pub fn rows(&self, group: &str) -> Option<&Rows> {
-        self.groups.get(group).map(Arc::as_ref)
+        self.groups.get(group).map(|it| it.0.as_ref())
     }
 
     /// The consumer groups whose name starts with `prefix` and comes after `after`, in order.
@@ -86,7 +94,7 @@ impl Table {
         };
         let groups = self.groups.range::<str, _>((start, Bound::Unbounded));
         let groups = groups.take_while(move |(name, _)| name.starts_with(prefix));
-        groups.map(|(name, rows)| (name, rows.as_ref()))
+        groups.map(|(name, (rows, _))| (name, rows.as_ref()))
     }
 
     /// All rows.
@@ -95,7 +103,7 @@ impl Table {
             key: key.clone(),
             value: Some(value.clone()),
         };
-        let writes = self.groups.iter().map(|(group, rows)| TableWrite {
+        let writes = self.groups.iter().map(|(group, (rows, _))| TableWrite {
             group: group.clone(),
             rows: rows.iter().map(row).collect(),
         });
@@ -164,6 +172,7 @@ mod tests {
             }
             expected.retain(|name, _| name.starts_with(prefix) && name.as_str() > after);
             prop_assert!(table.groups(prefix, after).eq(&expected));
+            prop_assert_eq!(NAMES.iter().map(|it| table.bytes_of(it)).sum::<usize>(), table.bytes());
             prop_assert!(table.bytes() >= table.snapshot().encoded_len());
             prop_assert_eq!(Table::restore(&table.snapshot()), Ok(table));
         }

@@ -3,9 +3,9 @@
 //! A token is forgotten only when its room is needed. So its bearer hears why it is refused, a restore does not undo its
 //! revocation, and a proposer whose clock is years ahead does not delete all tokens.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, sync::Arc};
 
-use kelda_types::access::{Principal, Token, TokenId};
+use kelda_types::access::{Identity, Principal, Token, TokenId};
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use super::{Access, TOKENS_BYTES_MAX, TOKENS_MAX};
@@ -43,6 +43,18 @@ impl Access {
     /// The same, from an id on.
     pub fn tokens_from(&self, first: TokenId) -> impl Iterator<Item = &Token> {
         self.tokens.by_id.range(first..).map(|(_, token)| token)
+    }
+
+    /// How a principal could call with its valid tokens, which may have different groups. `None` if it is not the name of tokens.
+    pub fn token_identities<'a>(
+        &'a self,
+        principal: &'a str,
+        wall_ms: i64,
+    ) -> Option<impl Iterator<Item = &'a Arc<Identity>>> {
+        let is_own =
+            move |it: &&Token| it.identity.principal.as_str() == principal && it.is_valid(wall_ms);
+        let own = self.tokens().filter(is_own).map(|it| &it.identity);
+        principal.starts_with("token:").then_some(own)
     }
 
     /// The tokens of a principal that have keys for SCRAM, with the latest expiry first and the revoked ones last.

@@ -53,7 +53,13 @@ impl Audience {
     /// Whether a worker may consume the topic, or copies would tell their readers nothing new.
     pub fn allows(&self, act: Act, topic: &str, access: &Access) -> bool {
         let may = |it: &Arc<Identity>| access.allows(it, Consume, Resource::Topic(topic));
-        self.workers.iter().any(may) || (act == Act::Copy && self.readers.iter().all(may))
+        self.has_worker(topic, access) || (act == Act::Copy && self.readers.iter().all(may))
+    }
+
+    /// Whether a principal that was given this queue may consume the topic.
+    pub(super) fn has_worker(&self, topic: &str, access: &Access) -> bool {
+        let mut workers = self.workers.iter();
+        workers.any(|it| access.allows(it, Consume, Resource::Topic(topic)))
     }
 
     /// Whether a principal that may join the queue would learn of a topic that it may not consume.

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use super::{ConsumerGroup, Refusal, queue::At};
 use crate::table;
 
-/// From this size on, a table takes no new consumer groups or partitions. The rest is for rows that grow, as by a lease.
+/// From this size on, a table takes new consumer groups or partitions only for payers that have little in it. The rest is for those,
+/// and for rows that grow, as by a lease.
 pub(super) const TABLE_FULL_BYTES: usize = table::BYTES_MAX / 4 * 3;
 /// Largest budget: more than 250,000 scheduled records with keys.
 pub(super) const BUDGET_MAX: usize = table::BYTES_MAX / 4;

@@ -3,7 +3,11 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use kelda_proto::v1::{GroupTopics, QueueConsumer};
-use kelda_types::access::{Identity, Operation::Consume, Permission, Principal, Resource};
+use kelda_types::access::{
+    Identity,
+    Operation::{Consume, Manage},
+    Permission, Principal, Resource,
+};
 
 use super::{
     Act, Audience, ConsumerGroup, Key,
@@ -99,6 +103,41 @@ impl ConsumerGroup {
         topics
     }
 
+    /// Whether nobody is left for whom the queue of this name may keep the records of a topic. Without stored consumers, as in the
+    /// data of release 0.3, it cannot tell.
+    pub fn is_abandoned(&self, (name, topic): (&str, &str), access: &Access) -> bool {
+        let (queue, records) = (Resource::ConsumerGroup(name), Resource::Topic(topic));
+        let has_a_right = |consumer: &QueueConsumer| {
+            // One without topics has set the queue up for workers that may still come.
+            let has_set_up = consumer.topics.is_empty();
+            identities(consumer, access, self.now.wall_ms)
+                .iter()
+                .any(|it| {
+                    let may = |operation, resource| access.allows(it, operation, resource);
+                    let has_queue = may(Consume, queue) || (has_set_up && may(Manage, queue));
+                    (has_queue && may(Consume, records)) || may(Manage, records)
+                })
+        };
+        let consumers = &self.settings.consumers;
+        !consumers.is_empty()
+            && !consumers.iter().any(has_a_right)
+            && !Audience::of(name, access, self.now.wall_ms).has_worker(topic, access)
+    }
+
+    /// Removes Kafka's members once none of its stored workers may be one. Their sessions could last for another half hour.
+    pub fn end_revoked_members(&mut self, name: &str, access: &Access) {
+        let may_join = |consumer: &QueueConsumer| {
+            let all = identities(consumer, access, self.now.wall_ms);
+            all.iter()
+                .any(|it| access.allows(it, Consume, Resource::ConsumerGroup(name)))
+        };
+        let workers = || self.settings.consumers.iter().filter(|it| !it.only_chose);
+        let has_members = self.classic.generation.member_count > 0;
+        if has_members && workers().next().is_some() && !workers().any(may_join) {
+            self.remove_classic_members();
+        }
+    }
+
     /// Adds a consumer or replaces that of its principal, within the limits.
     pub(super) fn put_consumer(&mut self, mut consumer: QueueConsumer) {
         keep_fitting(&mut consumer.groups);
@@ -160,17 +199,10 @@ impl ConsumerGroup {
     }
 }
 
-fn has_tokens(principal: &str) -> bool {
-    principal.starts_with("token:")
-}
-
 /// How a consumer could call now. Any valid token of its principal counts, so that a new token needs no call.
 fn identities(consumer: &QueueConsumer, access: &Access, wall_ms: i64) -> Vec<Arc<Identity>> {
-    if has_tokens(&consumer.principal) {
-        let own = access.tokens().filter(|it| {
-            it.identity.principal.as_str() == consumer.principal && it.is_valid(wall_ms)
-        });
-        return own.map(|it| Arc::clone(&it.identity)).collect();
+    if let Some(own) = access.token_identities(&consumer.principal, wall_ms) {
+        return own.cloned().collect();
     }
     let identity = Identity::parse(&consumer.principal, &consumer.groups);
     Vec::from_iter(identity.map(Arc::new))
@@ -183,7 +215,7 @@ fn groups_by_need(
     topics: &[String],
     access: &Access,
 ) -> Vec<String> {
-    if has_tokens(identity.principal.as_str()) {
+    if identity.principal.as_str().starts_with("token:") {
         return Vec::new();
     }
     let letters = letters_of(name);

@@ -33,6 +33,7 @@ mod members;
 mod offset_set;
 mod offsets;
 mod outline;
+mod payers;
 mod priorities;
 mod queue;
 mod record;
@@ -82,6 +83,7 @@ pub use leases::{TAKE_BYTES_MAX, TAKE_RECORDS_MAX, credit_left};
 use members::Member;
 pub use offsets::METADATA_BYTES_MAX;
 pub use outline::Outline;
+pub use payers::{Payers, stored_payer};
 use queue::Queue;
 pub use redrive::{REDRIVEN_RANGES_MAX, Rival, join_ranges};
 pub use refusal::Refusal;
@@ -107,7 +109,7 @@ pub const NODE_PARTITIONS_MAX: usize = 400_000;
 pub struct ConsumerGroup {
     now: Now,
     doubt: ClockDoubt,
-    /// Size of its table, which other consumer groups share.
+    /// Size of its table, as far as it counts for its payer. Other consumer groups share the table.
     table_bytes: usize,
     usage: Usage,
     /// Whether its node has [`NODE_PARTITIONS_MAX`].

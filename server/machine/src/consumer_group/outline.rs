@@ -6,7 +6,7 @@ use kelda_proto::v1::{GroupPosition, GroupStall, ThrottleReason};
 use kelda_types::TopicId;
 
 use super::{ConsumerGroup, Key, Now, PartitionId, Surroundings, queue::At, stalls::Outlined};
-use crate::{Invalid, catalog::Catalog, table::Rows};
+use crate::{Invalid, access::Access, catalog::Catalog, table::Rows};
 
 /// See the module. It shows what is committed.
 pub struct Outline {
@@ -72,6 +72,11 @@ impl Outline {
     /// Whether it is one of a queue.
     pub fn is_queue(&self) -> bool {
         self.group.is_queue()
+    }
+
+    /// As [`ConsumerGroup::is_abandoned`].
+    pub fn is_abandoned(&self, queue_and_topic: (&str, &str), access: &Access) -> bool {
+        self.group.is_abandoned(queue_and_topic, access)
     }
 
     /// Whether only the whole consumer group can say where it is, or it has work that needs no call: members and leases to

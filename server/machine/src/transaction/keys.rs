@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::share::Accounts;
+
 /// Space for the outcomes of all principals.
 pub(super) const BYTES_MAX: usize = 12 << 20;
 
 /// See the module. Times are those of a monotonic clock.
 #[derive(Clone, Debug, Default)]
 pub struct Keys {
-    bytes: usize,
-    by_owner: BTreeMap<u64, usize>,
+    taken: Accounts,
     /// Owner and size, by the time of expiry and the key of the row.
     kept: BTreeMap<(i64, Bytes), (u64, usize)>,
 }
@@ -19,23 +20,18 @@ pub struct Keys {
 impl Keys {
     /// Whether an owner may take more space. It gets no more than it leaves free, so it cannot crowd out the others.
     pub fn has_room(&self, owner: u64, bytes: usize) -> bool {
-        let own = self.by_owner.get(&owner).unwrap_or(&0) + bytes;
-        own + self.bytes + bytes <= BYTES_MAX
+        let own = self.taken.of(owner) + bytes;
+        own + self.taken.total() + bytes <= BYTES_MAX
     }
 
     /// Takes space until it is released.
     pub fn reserve(&mut self, owner: u64, bytes: usize) {
-        self.bytes += bytes;
-        *self.by_owner.entry(owner).or_default() += bytes;
+        self.taken.add(owner, bytes);
     }
 
     /// Returns reserved space.
     pub fn release(&mut self, owner: u64, bytes: usize) {
-        self.bytes -= bytes;
-        let left = self.by_owner.remove(&owner).unwrap_or(0) - bytes;
-        if left > 0 {
-            self.by_owner.insert(owner, left);
-        }
+        self.taken.remove(owner, bytes);
     }
 
     /// Takes space for a stored row until it expires.

@@ -159,3 +159,48 @@ async fn a_transactional_id_belongs_to_its_principal() {
         ErrorCode::INVALID_PRODUCER_ID_MAPPING
     );
 }
+
+#[tokio::test]
+async fn a_transaction_does_not_outlast_the_grant_to_produce() {
+    let node = node().await;
+    let mut kafka = bearer(&node, &node.token("app", producer()).await).await;
+    let init = InitProducerIdRequest {
+        transactional_id: Some("id".to_owned()),
+        transaction_timeout_ms: 900_000,
+        ..Default::default()
+    };
+    let producer_id = kafka.call(init).await.producer_id;
+    let add = AddPartitionsToTxnRequest {
+        transactional_id: "id".to_owned(),
+        producer_id,
+        producer_epoch: 0,
+        topics: vec![AddPartitionsToTxnRequestTopic {
+            name: TOPIC.to_owned(),
+            partitions: vec![0],
+        }],
+    };
+    let commit = EndTxnRequest {
+        transactional_id: "id".to_owned(),
+        producer_id,
+        producer_epoch: 0,
+        commit: true,
+    };
+    assert_eq!(code(&ask(&mut kafka, add.clone()).await), "NONE");
+    for _repeat in 0..2 {
+        assert_eq!(code(&ask(&mut kafka, commit.clone()).await), "NONE");
+    }
+
+    assert_eq!(code(&ask(&mut kafka, add).await), "NONE");
+    let grants = grants("app", producer());
+    let mut auth = AuthServiceClient::new(node.admin());
+    let removing = auth.remove_grants(v1::RemoveGrantsRequest { grants });
+    removing.await.unwrap();
+    assert_ne!(code(&ask(&mut kafka, commit).await), "NONE");
+    eventually("the broker aborts it", || async {
+        let mut service =
+            v1::transaction_service_client::TransactionServiceClient::new(node.admin());
+        let listed = service.list_transactions(v1::ListTransactionsRequest::default());
+        (listed.await.unwrap().into_inner().total_count == 0).then_some(())
+    })
+    .await;
+}

@@ -146,7 +146,9 @@ impl ConsumerGroupCaller<may::ConsumeGroup> {
         {
             Some((_, error)) => Err(error),
             None => {
-                self.call(&commit).await?;
+                let caller = self.consumer();
+                self.call_once(&commit, Duration::ZERO, caller.as_ref())
+                    .await?;
                 self.gateway
                     .metrics
                     .consumer_groups()

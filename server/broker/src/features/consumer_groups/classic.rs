@@ -179,7 +179,11 @@ impl<P: may::OnGroup> ConsumerGroupCaller<P> {
         let calling = async move {
             let lookup = &self.gateway.lookup;
             lookup.require_protocol(protocol::THIRD).await?;
-            match self.call_once(&request, wait, None).await {
+            let caller = request
+                .creates_consumer_group()
+                .then(|| self.consumer())
+                .flatten();
+            match self.call_once(&request, wait, caller.as_ref()).await {
                 // The coordinator loads no machine for an unknown name, but each call has its own refusal for that.
                 Err(error)
                     if error.reason() == ErrorReason::UnknownGroup

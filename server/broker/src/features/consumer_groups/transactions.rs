@@ -6,13 +6,17 @@ use futures::future::BoxFuture;
 use kelda_machine::{consumer_group::Refusal, protocol};
 use kelda_proto::{
     internal::v1::{
-        GroupFindStaged, GroupResolve, GroupShare, GroupStage, InputRefusal, JobPlace,
-        TransactionId, TransactionPlan,
+        GroupConsumer, GroupFindStaged, GroupResolve, GroupShare, GroupStage, InputRefusal,
+        JobPlace, TransactionId, TransactionPlan,
     },
     v1::{ErrorReason, TransactResponse},
 };
 
-use super::{ConsumerGroupCaller, ConsumerGroups, coordinator::dispatch::Serve, wire::Header};
+use super::{
+    ConsumerGroupCaller, ConsumerGroups,
+    coordinator::dispatch::Serve,
+    wire::{CoordinatorCall as _, Header},
+};
 use crate::{Error, may};
 
 /// The homes of transactions. They call the consumer groups as participants, so the calls back go through this trait.
@@ -29,15 +33,26 @@ pub(crate) trait Transactor: Send + Sync {
 
 impl ConsumerGroups {
     /// Pins the input of a share, and returns the number of its stage. After an error, a stage may exist.
-    pub(crate) async fn stage(&self, id: TransactionId, share: &GroupShare) -> Result<u64, Error> {
-        let header = Header {
-            // The coordinator must know the partition of a unique job, too.
-            catalog_version: share.catalog_version.max(self.catalog.view().version()),
-            ..Header::of(&share.group)
-        };
+    pub(crate) async fn stage(
+        &self,
+        id: TransactionId,
+        share: &GroupShare,
+        principal: &str,
+    ) -> Result<u64, Error> {
         let call = GroupStage {
             transaction: Some(id),
             share: Some(share.clone()),
+        };
+        let creator =
+            (!principal.is_empty() && call.creates_consumer_group()).then(|| GroupConsumer {
+                principal: principal.to_owned(),
+                ..GroupConsumer::default()
+            });
+        let header = Header {
+            consumer: creator.as_ref(),
+            // The coordinator must know the partition of a unique job, too.
+            catalog_version: share.catalog_version.max(self.catalog.view().version()),
+            ..Header::of(&share.group)
         };
         let (refusal, item) = match self.call_group(header, &call).await {
             Ok(staged) => match staged.refusal() {

@@ -75,13 +75,9 @@ pub(super) fn check_rights(schedule: &Schedule, access: &Access, now_ms: i64) ->
     let may =
         |it: &Identity| access.allows(it, Operation::Produce, Resource::Topic(&schedule.topic));
     // Any valid token of that name counts, with its own groups, so that a rotation stops no schedule.
-    let is_allowed = if creator.principal.as_str().starts_with("token:") {
-        let mut own = access
-            .tokens()
-            .filter(|it| it.identity.principal == creator.principal);
-        own.any(|it| it.is_valid(now_ms) && may(&it.identity))
-    } else {
-        may(&creator)
+    let is_allowed = match access.token_identities(creator.principal.as_str(), now_ms) {
+        Some(mut own) => own.any(|it| may(it)),
+        None => may(&creator),
     };
     if !is_allowed {
         return Err(ScheduleError::CreatorDenied(creator.principal).into());

@@ -13,7 +13,7 @@ use std::{
 };
 
 use kelda_consensus::{PartitionGroup, PartitionView};
-use kelda_machine::key_index::KeyIndex;
+use kelda_machine::{key_index::KeyIndex, share};
 use kelda_proto::v1::ErrorReason;
 use kelda_types::{Offset, lock::Locked as _};
 use tokio::{sync::Notify, time::timeout};
@@ -42,6 +42,8 @@ pub(super) struct Budget {
     pub(super) limit_bytes: u64,
     /// Indexes are dropped only far beyond this.
     loaded_bytes: u64,
+    /// Whether tenants share it. Then its last eighth is for small indexes.
+    is_shared: bool,
     keys: AtomicU64,
     bytes: AtomicU64,
 }
@@ -80,10 +82,11 @@ pub(super) struct Loaded {
 }
 
 impl Budget {
-    pub(super) fn new(config: &crate::Config) -> Self {
+    pub(super) fn new(config: &crate::Config, is_shared: bool) -> Self {
         Self {
             limit_bytes: config.key_index_bytes,
             loaded_bytes: config.key_index_bytes.max(config.unlimited_key_index_bytes),
+            is_shared,
             keys: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
         }
@@ -148,6 +151,16 @@ impl Loaded {
         self.damaged.is_none() || revision >= Some(self.certain_from)
     }
 
+    /// Whether the budget lets it grow by so many bytes.
+    fn has_room(&self, bytes: u64) -> bool {
+        let (size, taken) = (self.budget.limit_bytes, self.budget.bytes());
+        if !self.budget.is_shared {
+            return taken + bytes <= size;
+        }
+        let limit = share::unreserved(size as usize);
+        share::counted(limit, taken as usize, || self.charged.1 as usize) + bytes as usize <= limit
+    }
+
     fn charge(&mut self, keys: u64, bytes: u64) {
         let (old_keys, old_bytes) = std::mem::replace(&mut self.charged, (keys, bytes));
         let budget = &self.budget;
@@ -197,7 +210,7 @@ impl Keys for Index {
     }
 
     fn may_overflow(&self, bytes: u64) -> bool {
-        self.peek(|it| it.budget.bytes() + bytes > it.budget.limit_bytes)
+        self.peek(|it| !it.has_room(bytes))
             .unwrap_or_else(|error| error.reason() == ErrorReason::KeyIndexFull)
     }
 
@@ -206,7 +219,7 @@ impl Keys for Index {
             let growth = |(hash, expires): (&u128, &bool)| loaded.keys.growth(*hash, *expires);
             let added: u64 = hashes.iter().map(growth).sum();
             let grows = added > 0 || loaded.keys.has_history();
-            if grows && loaded.budget.bytes() + bytes + added > loaded.budget.limit_bytes {
+            if grows && !loaded.has_room(bytes + added) {
                 return Err(self.full(&loaded.budget));
             }
             Ok(bytes + added)
@@ -347,11 +360,12 @@ mod tests {
         for (unlimited, mebibytes, is_dropped) in
             [(0, 81, true), (1024, 2048, false), (1024, 2049, true)]
         {
-            let budget = Budget::new(&crate::Config {
+            let config = crate::Config {
                 key_index_bytes: 16 << 20,
                 unlimited_key_index_bytes: unlimited << 20,
                 ..crate::Config::default()
-            });
+            };
+            let budget = Budget::new(&config, false);
             budget.bytes.store(mebibytes << 20, Relaxed);
             assert_eq!(budget.is_far_exceeded(), is_dropped, "{mebibytes}");
         }

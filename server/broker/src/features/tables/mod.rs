@@ -75,7 +75,8 @@ impl Tables {
         compactor: Compactor,
         readiness: Arc<Readiness>,
     ) -> Self {
-        let budget = Arc::new(Budget::new(&resources.config));
+        let is_shared = resources.authenticator.is_some();
+        let budget = Arc::new(Budget::new(&resources.config, is_shared));
         let (metrics, observed) = (Arc::clone(&resources.metrics), Arc::clone(&budget));
         let observe = move || (observed.keys(), observed.bytes());
         metrics.tables().observe_index(budget.limit_bytes, observe);

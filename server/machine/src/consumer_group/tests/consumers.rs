@@ -1,9 +1,12 @@
 //! The consumers that the queue `group` of the topic `t` stores, and what their grants let it do.
 
-use kelda_proto::v1::{GroupTopics, ImportGroupRequest, QueueConsumer};
+use kelda_proto::{
+    internal,
+    v1::{GroupTopics, ImportGroupRequest, QueueConsumer},
+};
 use kelda_types::access::{
     Identity,
-    Operation::{Admin, Consume, Describe},
+    Operation::{Admin, Consume, Describe, Manage},
     Resource,
 };
 
@@ -203,4 +206,57 @@ fn a_restored_queue_has_its_consumers() {
         copy.commit();
         assert_eq!(may(&copy, &[ADMIN]), [expected; 2]);
     }
+}
+
+#[test]
+fn a_queue_is_abandoned_once_no_worker_and_no_owner_of_the_topic_is_left() {
+    let on_queue = |principal| (principal, Consume, QUEUE);
+    let on_topic = |principal| (principal, Consume, TOPIC);
+    let is_abandoned =
+        |rig: &Rig, grants: &[Granted]| rig.outline().is_abandoned(("group", "t"), &access(grants));
+    let (mut rig, worker) = (queue(), [on_queue("cert:a"), on_topic("cert:a")]);
+    assert!(!is_abandoned(&rig, &[]), "it knows no worker");
+    call(&mut rig, "cert:a", &[], &worker);
+    for (grants, expected) in [
+        (&worker[..], false),
+        (&worker[..1], true),
+        (&worker[1..], true),
+        (&[ADMIN], true),
+        (&[("cert:a", Manage, TOPIC)], false),
+        (&[on_queue("cert:next"), on_topic("cert:next")], false),
+    ] {
+        assert_eq!(is_abandoned(&rig, grants), expected, "{grants:?}");
+    }
+    choose(&mut rig, ADMIN.0, &[ADMIN]);
+    assert!(!is_abandoned(&rig, &[ADMIN]));
+}
+
+#[test]
+fn a_full_table_has_room_for_a_payer_that_has_little_in_it() {
+    let (mut table, mut payers) = (crate::table::Table::default(), Payers::default());
+    let mut put = |group: &str, worker: &str, bytes: usize| {
+        let mut rig = queue();
+        call(&mut rig, worker, &[], &[]);
+        choose(&mut rig, ADMIN.0, &[ADMIN]);
+        let rows = rig.rows().into_iter();
+        let rows = rows.chain([(vec![u8::MAX].into(), vec![0; bytes].into())]);
+        let row = |(key, value)| internal::v1::TableRow {
+            key,
+            value: Some(value),
+        };
+        let write = internal::v1::TableWrite {
+            group: group.to_owned(),
+            rows: rows.map(row).collect(),
+        };
+        table.apply(&write).unwrap();
+        let mut has_room = |name, creator| {
+            payers.table_bytes(&table, name, crate::share::owner(creator)) < TABLE_FULL_BYTES
+        };
+        [(group, ""), ("new", "cert:a"), ("new", "cert:b")].map(|it| has_room(it.0, it.1))
+    };
+    assert_eq!(put("a1", "cert:a", TABLE_FULL_BYTES - 9000), [true; 3]);
+    assert_eq!(put("a2", "cert:a", 9000), [false, false, true]);
+    assert_eq!(put("b", "cert:b", 1 << 20), [true, false, true]);
+    assert_eq!(put("b", "cert:b", 2 << 20), [false; 3]);
+    assert_eq!(put("b", "cert:c", 2 << 20), [false, false, true]);
 }

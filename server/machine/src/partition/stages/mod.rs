@@ -183,6 +183,11 @@ impl Partition {
         self.stages.open.is_key_locked(hash)
     }
 
+    /// The number of keys that stages lock.
+    pub fn locked_key_count(&self) -> usize {
+        self.stages.open.key_count()
+    }
+
     /// Whether a stage holds a lock that this guard needs.
     pub fn conflicts(&self, guard: &StageGuard) -> bool {
         self.stages.open.conflicts(guard.locks_end, &guard.keys)

@@ -2,13 +2,18 @@
 //! random calls of every method, route and page, while an administrator adds and removes its grants. It may read a marker only if
 //! it has had a grant for it since the marker was made.
 //!
+//! In `crowding.rs` and `holds.rs`, one tenant tries to get into the way of the other instead.
+//!
 //! `KELDA_TEST_TENANTS_SEED` sets the seed, and `KELDA_TEST_TENANTS_STEPS` the number of steps. A seed fixes the choices, but not
 //! the timing of the node.
 
+mod crowding;
+mod holds;
 mod markers;
 mod owner;
 mod prober;
 mod requests;
+mod team;
 pub(super) mod wire;
 
 use std::{

@@ -8,7 +8,11 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 use futures::FutureExt as _;
 use kelda_machine::{
     key_index::holds,
-    partition::{Partition, stages::StepOutcome},
+    partition::{
+        Partition,
+        stages::{LOCKED_KEYS_MAX, STAGES_MAX, StepOutcome},
+    },
+    share,
 };
 use kelda_proto::{
     batch::{Records, Rules, queue_fields},
@@ -236,7 +240,14 @@ impl Inner {
             }));
         }
         let is_claimed = claimed.as_ref().is_some_and(|it| it.overlaps(&stage.guard));
-        if conflicts || is_claimed || self.would_overtake(&stage.guard) {
+        let is_locked = conflicts || is_claimed || self.would_overtake(&stage.guard);
+        let must_retry = if stage.batches.is_empty() {
+            is_locked || self.would_crowd_writers(&stage.guard, claimed.as_ref())
+        } else {
+            self.note_writer(&stage.guard, is_locked);
+            is_locked
+        };
+        if must_retry {
             return Err(TransactionError::Conflict.into());
         }
         for condition in &stage.conditions {
@@ -251,6 +262,28 @@ impl Inner {
         let claimed = claimed.get_or_insert_with(|| Needed::Keys(HashSet::new()));
         claimed.add(&stage.guard);
         Ok(None)
+    }
+
+    /// Lets a writer go first next time, if a stage without records may be in its way. Writers compete with each other by chance.
+    fn note_writer(&self, guard: &StageGuard, is_locked: bool) {
+        let has_test = |it: &Partition| it.stages().any(|it| it.batch_count == 0);
+        if !is_locked {
+            self.queue().wanted.remove(guard);
+        } else if self.raft_group.with_state(has_test) {
+            self.queue().wanted.add(guard);
+        }
+    }
+
+    /// Whether a stage without records would take a lock that a writer wants, or the reserve of the partition's keys and stages.
+    fn would_crowd_writers(&self, guard: &StageGuard, claimed: Option<&Needed>) -> bool {
+        let read = |it: &Partition| (it.locked_key_count(), it.stage_counts().open);
+        let (mut keys, stages) = self.raft_group.with_state(read);
+        if let Some(Needed::Keys(claimed)) = claimed {
+            keys += claimed.len();
+        }
+        keys + guard.keys.len() > share::unreserved(LOCKED_KEYS_MAX)
+            || stages >= share::unreserved(STAGES_MAX)
+            || self.queue().wanted.overlaps(guard)
     }
 
     fn would_overtake(&self, guard: &StageGuard) -> bool {

@@ -40,6 +40,7 @@ mod locks;
 mod queue;
 mod refusals;
 mod steps;
+mod wanted;
 
 /// Entries that may be on their way at a time.
 const ENTRIES_IN_FLIGHT: usize = 16;

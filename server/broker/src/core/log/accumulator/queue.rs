@@ -8,6 +8,7 @@ use kelda_types::Offset;
 use super::{
     locks::Needed,
     steps::{Step, Steps},
+    wanted::Wanted,
 };
 use crate::log::pending::Pending;
 
@@ -40,6 +41,7 @@ pub(super) struct Queue {
     pub(super) blocked: Option<Needed>,
     /// Number of publishes that wait for a lock.
     pub(super) blocked_publishes: usize,
+    pub(super) wanted: Wanted,
 }
 
 /// What is proposed together. The two kinds take turns.

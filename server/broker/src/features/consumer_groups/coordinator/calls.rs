@@ -131,6 +131,8 @@ impl ConsumerGroupCall for DeleteGroupRequest {
 impl ConsumerGroupCall for CommitOffsetsRequest {
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
         running.wait_for_catalog(header).await?;
+        let added_bytes = self.offsets.iter().map(|it| it.metadata.len()).sum();
+        let _turn = running.shares.turn_to_add(added_bytes).await;
         running
             .call(|group, catalog| group.commit_offsets(&self.offsets, catalog))
             .await

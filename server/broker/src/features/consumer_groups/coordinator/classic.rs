@@ -4,6 +4,7 @@ use kelda_machine::consumer_group::needs_cleanup;
 use kelda_proto::internal::v1::{
     ClassicRefusal, ClassicRequest, ClassicResponse, classic_request::Action,
 };
+use prost::Message as _;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Tenure, calls::ConsumerGroupCall, running::Running};
@@ -12,10 +13,17 @@ use crate::{Error, consumer_groups::wire::Header};
 impl ConsumerGroupCall for ClassicRequest {
     async fn apply(&self, running: &Running, header: Header<'_>) -> Result<Self::Response, Error> {
         running.wait_for_catalog(header).await?;
+        let mut turn = running.shares.turn_to_add(added_bytes(self)).await;
         let (deadline, mut has_waited) = (Instant::now() + header.wait_max(), false);
         let response = loop {
             let served = running.change(|state, catalog| {
                 let response = state.group.serve_classic(self, has_waited, catalog);
+                if !has_waited
+                    && !state.group.is_queue()
+                    && matches!(self.action, Some(Action::Join(_)))
+                {
+                    running.note_worker(&mut state.group, catalog, header.consumer);
+                }
                 response.ok_or_else(|| {
                     state
                         .watchers
@@ -28,6 +36,10 @@ impl ConsumerGroupCall for ClassicRequest {
                 Ok(response) => break response,
                 Err(news) => news,
             };
+            // The other members need a turn to end this wait.
+            if let Some(_turn) = turn.take() {
+                running.commit().await;
+            }
             if timeout_at(deadline, news.changed()).await.is_err() {
                 break ClassicResponse {
                     refusal: ClassicRefusal::Rebalancing.into(),
@@ -38,6 +50,15 @@ impl ConsumerGroupCall for ClassicRequest {
         };
         running.commit().await;
         Ok(response)
+    }
+}
+
+/// The most that a call adds to the table, beside rows of a fixed size.
+fn added_bytes(request: &ClassicRequest) -> usize {
+    match &request.action {
+        Some(Action::Join(_) | Action::Sync(_)) => request.encoded_len(),
+        Some(Action::Commit(commit)) => commit.offsets.iter().map(|it| it.metadata.len()).sum(),
+        _ => 0,
     }
 }
 

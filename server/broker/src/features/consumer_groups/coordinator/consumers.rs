@@ -13,7 +13,7 @@ use kelda_admission::auth::Mode;
 use kelda_machine::{
     access::Access,
     catalog::Catalog,
-    consumer_group::{Act, Audience, PartitionId, includes},
+    consumer_group::{Act, Audience, ConsumerGroup, PartitionId, includes},
 };
 use kelda_proto::{internal::v1::GroupConsumer, v1::GroupTopics};
 use kelda_types::access::{AUDIT_TOPIC, Identity, Operation, Resource, TokenId};
@@ -175,6 +175,32 @@ impl Running {
                 .group
                 .note_chooser(&self.name, &identity, access, spoken);
         }
+    }
+
+    /// Stores a caller that works on the consumer group, or answers for it, without asking for topics.
+    pub(super) fn note_worker(
+        &self,
+        group: &mut ConsumerGroup,
+        catalog: &Catalog,
+        caller: Option<&GroupConsumer>,
+    ) {
+        if let Some(identity) = caller.and_then(|it| Identity::parse(&it.principal, &it.groups)) {
+            let (access, spoken) = (catalog.access(), catalog.protocol());
+            let none = GroupTopics::default();
+            group.note_consumer((&self.name, Some(&none)), &identity, access, spoken);
+        }
+    }
+
+    /// Whether the queue has no right to keep the records of a topic any more.
+    pub(super) fn is_abandoned(&self, topic: &str) -> bool {
+        self.context.auth == Mode::Enforce
+            && self.with_state(|state, catalog| {
+                state.group.is_queue()
+                    && !self.may_read(state, catalog, topic)
+                    && state
+                        .group
+                        .is_abandoned((&self.name, topic), catalog.access())
+            })
     }
 
     /// Prolongs a short wait if the queue has not read ahead. Otherwise a worker that polls seldom would get each record one poll

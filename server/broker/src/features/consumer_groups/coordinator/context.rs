@@ -1,9 +1,6 @@
 //! The parts of the broker that coordinators use.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, atomic::AtomicUsize},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use futures::FutureExt as _;
 use kelda_admission::auth::Mode;
@@ -13,7 +10,7 @@ use kelda_telemetry::Metrics;
 use kelda_types::{NodeId, PartitionNumber};
 use tokio::{sync::Notify, time::timeout};
 
-use super::misfits::Misfits;
+use super::{misfits::Misfits, shares::NodeShares};
 use crate::{
     Error, Quotas, Reader, age::AgeClock, consumer_groups::dead_letters::write::DeadLetterWriter,
     log::holds::Holds, route::Router, timing::CATCH_UP_TIMEOUT,
@@ -32,8 +29,7 @@ pub(crate) struct CoordinatorContext {
     pub(super) metrics: Arc<Metrics>,
     pub(super) quotas: Arc<Quotas>,
     pub(super) auth: Mode,
-    /// Number of partitions of the consumer groups that run on this node.
-    pub(super) partitions: AtomicUsize,
+    pub(super) partitions: NodeShares,
     pub(super) misfits: Misfits,
     age: AgeClock,
     /// Notified when a table has a stage after a write.
@@ -57,7 +53,7 @@ impl CoordinatorContext {
         auth: Mode,
     ) -> Self {
         Self {
-            partitions: AtomicUsize::new(0),
+            partitions: NodeShares::default(),
             misfits: Misfits::default(),
             age: AgeClock::new(raft_groups.peers().clocks().clone()),
             staged: Notify::new(),

@@ -10,9 +10,8 @@ use kelda_consensus::CatalogView;
 use kelda_machine::consumer_group::{PartitionId, Refusal, selected};
 use kelda_proto::{
     internal::v1::GroupCreate,
-    v1::{ConsumerGroup, CreateGroupRequest, CreateGroupResponse, GroupTopics, SettingOverride},
+    v1::{ConsumerGroup, CreateGroupRequest, CreateGroupResponse, SettingOverride},
 };
-use kelda_types::access::Identity;
 use tokio::time::Instant;
 
 use super::{
@@ -101,16 +100,10 @@ impl ConsumerGroupCall for GroupCreate {
         }
         let preparing = prepare(&running.reader, running.context.catalog.view(), request);
         let starts = preparing.boxed().await?;
-        let creator = header.consumer;
-        let creator = creator.and_then(|it| Identity::parse(&it.principal, &it.groups));
         let created = running.call(|group, catalog| {
             let created = group.create_declared((request, self.id), &starts, catalog)?;
             // Until a worker comes, somebody must answer for the dead letters and the filter.
-            if let Some(creator) = creator.as_ref().filter(|_| created) {
-                let (access, spoken) = (catalog.access(), catalog.protocol());
-                let none = GroupTopics::default();
-                group.note_consumer((&running.name, Some(&none)), creator, access, spoken);
-            }
+            running.note_worker(group, catalog, header.consumer.filter(|_| created));
             Ok(respond(created, group.summary()))
         });
         created.await

@@ -3,11 +3,13 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _, stream};
+use kelda_admission::auth::Mode;
 use kelda_machine::consumer_group::{Outline, PartitionId, Refusal};
 use kelda_proto::{
     internal::v1::{Deletion, DeletionStep, Deletions, Hold, Holds},
     v1::{GroupLoss, GroupPosition},
 };
+use kelda_types::lock::Locked as _;
 use tokio::{
     task::coop::consume_budget,
     time::{Instant, timeout_at},
@@ -151,6 +153,8 @@ impl Round<'_> {
         if outline.catalog_version() > catalog.version() {
             return Err(Error::NotReady);
         }
+        // A running consumer group takes these itself.
+        drop((table, catalog));
         let has_a_say = outline.is_queue()
             || matches!(
                 self.step,
@@ -175,7 +179,11 @@ impl Round<'_> {
                     unread_offset: Some(needed),
                     ..hold(name, deletion, i64::MAX)
                 });
-            } else if keeps_unsettled(deletion) {
+            } else if is_compaction {
+                let is_held = needed >= deletion.end_offset
+                    || !self.is_abandoned(name, &outline, &deletion.topic);
+                holds.extend(is_held.then(|| hold(name, deletion, needed)));
+            } else if deletion.keep_until_settled {
                 holds.push(hold(name, deletion, needed));
             } else if needed < deletion.end_offset {
                 holds.push(hold(name, deletion, deletion.end_offset));
@@ -183,6 +191,18 @@ impl Round<'_> {
             }
         }
         Ok(behind)
+    }
+
+    /// As [`Running::is_abandoned`], but it loads no queue.
+    fn is_abandoned(&self, name: &str, outline: &Outline, topic: &str) -> bool {
+        let running = self.tenure.running.locked().get(name).cloned();
+        match running.filter(|it| it.is_loaded()) {
+            Some(running) => running.is_abandoned(topic),
+            None => {
+                self.context.auth == Mode::Enforce
+                    && outline.is_abandoned((name, topic), self.context.catalog.view().access())
+            }
+        }
     }
 
     async fn carry_out(&self, running: &Running, behind: &[&Deletion], answer: &mut Holds) {
@@ -199,11 +219,12 @@ impl Round<'_> {
                     running.with_state(|state, _| state.group.preview(deletion, &mut loss));
                 }
                 DeletionStep::Plan | DeletionStep::Compact | DeletionStep::Unspecified => {
+                    let deletion = &binding(running, deletion);
                     let offset = running.with_state(|state, _| state.group.held_from(deletion));
                     answer.holds.push(hold(&running.name, deletion, offset));
                 }
                 DeletionStep::Evict => {
-                    let hold = evict(running, deletion.clone(), self.deadline).await;
+                    let hold = evict(running, binding(running, deletion), self.deadline).await;
                     answer.holds.push(hold);
                 }
                 DeletionStep::PassHoles => {
@@ -262,6 +283,16 @@ impl Round<'_> {
         });
         holes.collect()
     }
+}
+
+/// The deletion as it binds a queue. For an abandoned one, records beyond their age count as beyond the size and overdue, so it can
+/// keep none.
+fn binding(running: &Running, deletion: &Deletion) -> Deletion {
+    let (mut deletion, end) = (deletion.clone(), deletion.end_offset);
+    if deletion.oversize_end_offset < end && running.is_abandoned(&deletion.topic) {
+        (deletion.oversize_end_offset, deletion.overdue_end_offset) = (end, end);
+    }
+    deletion
 }
 
 /// `None` if the consumer group has read all of the deletion, or its next record cannot be read.

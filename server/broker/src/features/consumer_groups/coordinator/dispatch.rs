@@ -38,7 +38,8 @@ impl<C: ConsumerGroupCall> Serve for C {
         {
             return Err(error);
         }
-        let running = tenure.run(
+        let running = tenure.run_for(
+            header.consumer,
             context,
             header.consumer_group,
             self.creates_consumer_group(),

@@ -5,6 +5,7 @@
 use std::{future::poll_fn, pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
+use kelda_admission::auth::Mode;
 use kelda_machine::{
     catalog::Catalog,
     consumer_group::{ConsumerGroup, Now},
@@ -46,6 +47,8 @@ struct Driver<'a> {
     warnings: Warnings,
     /// As of the last write.
     counts: GroupCounts,
+    /// The version of the grants that it has checked the members against.
+    access_version: u64,
 }
 
 /// What follows the commit of a write.
@@ -114,6 +117,7 @@ async fn run(tenure: &Tenure, running: &Arc<Running>) -> Result<(), Error> {
         feed: Feed::new(running),
         warnings: Warnings::new(&group),
         counts: group.counts(),
+        access_version: 0,
     };
     running.with_state(|state, _| (state.group, state.followed, state.writes) = (group, 0, 1));
     running.set_committed(1);
@@ -200,6 +204,14 @@ impl<'a> Driver<'a> {
         let (now, running) = (Instant::now(), self.running);
         if std::mem::take(&mut state.has_imported_counts) {
             (self.counts, self.warnings) = (state.group.counts(), Warnings::new(&state.group));
+        }
+        let access = catalog.access();
+        // An older gateway does not name the members that join.
+        if std::mem::replace(&mut self.access_version, access.version()) != access.version()
+            && running.context.auth == Mode::Enforce
+            && catalog.protocol() >= FOURTH
+        {
+            state.group.end_revoked_members(&running.name, access);
         }
         state
             .group

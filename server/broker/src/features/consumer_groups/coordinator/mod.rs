@@ -23,6 +23,7 @@ mod operations;
 mod polls;
 mod retry;
 mod running;
+mod shares;
 mod stages;
 pub(super) mod stalls;
 pub(super) mod survey;
@@ -44,11 +45,13 @@ use kelda_consensus::TableGroup;
 use kelda_machine::consumer_group::{Refusal, summary};
 use kelda_proto::{
     GROUPS_TOPIC,
+    internal::v1::GroupConsumer,
     v1::{ConsumerGroup, ListGroupsRequest, ListGroupsResponse},
 };
 use kelda_types::{NodeId, lock::Locked as _};
 use prost::Message as _;
 use running::Running;
+use shares::TableShares;
 use tokio::{runtime::Handle, sync::watch, time::Instant};
 
 use crate::{
@@ -73,6 +76,7 @@ struct Tenure {
     /// Since this time, no heartbeat was accepted for a consumer group that has members and does not run.
     silent_since: Mutex<Instant>,
     histories: Arc<GroupHistories>,
+    shares: Arc<TableShares>,
 }
 
 impl Deref for Tenure {
@@ -119,12 +123,24 @@ impl Tenure {
             running: Mutex::default(),
             silent_since: Mutex::new(Instant::now()),
             histories,
+            shares: Arc::default(),
         })
     }
 
     /// The consumer group of a name; it begins to load if it does not run.
     fn run(
         self: &Arc<Self>,
+        context: &Arc<CoordinatorContext>,
+        name: &str,
+        creates: bool,
+    ) -> Result<Arc<Running>, Error> {
+        self.run_for(None, context, name, creates)
+    }
+
+    /// As [`Tenure::run`]. A new consumer group counts for the share of its caller.
+    fn run_for(
+        self: &Arc<Self>,
+        caller: Option<&GroupConsumer>,
         context: &Arc<CoordinatorContext>,
         name: &str,
         creates: bool,
@@ -141,7 +157,7 @@ impl Tenure {
             });
         }
 
-        let running = Running::new(Arc::clone(context), self.table.clone(), name, is_new)?;
+        let running = Running::new(Arc::clone(context), self, name, caller.filter(|_| is_new))?;
         all.insert(name.to_owned(), Arc::clone(&running));
         drop(all);
         self.drivers.spawn_on(

@@ -4,15 +4,17 @@ use std::{
     collections::HashMap,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
 
 use kelda_consensus::TableGroup;
 use kelda_machine::{
     catalog::Catalog,
-    consumer_group::{ConsumerGroup, NODE_PARTITIONS_MAX, Now, Refusal},
+    consumer_group::{ConsumerGroup, NODE_PARTITIONS_MAX, Now, Refusal, stored_payer},
+    share,
 };
+use kelda_proto::internal::v1::GroupConsumer;
 use kelda_types::lock::Locked as _;
 use tokio::{
     sync::{Notify, watch},
@@ -21,7 +23,12 @@ use tokio::{
 };
 
 use super::{
-    ASK_AGAIN, consumers::Consumers, context::CoordinatorContext, declared::Logged, takers::Takers,
+    ASK_AGAIN, Tenure,
+    consumers::Consumers,
+    context::CoordinatorContext,
+    declared::Logged,
+    shares::{Counted, TableShares},
+    takers::Takers,
 };
 use crate::{Error, Reader, consumer_groups::dead_letters::topic_name};
 
@@ -40,6 +47,9 @@ pub(super) struct Running {
     /// It takes its own turns at decompression, because it outlives the client that has called first.
     pub(super) reader: Reader,
     table: TableGroup,
+    pub(super) shares: Arc<TableShares>,
+    /// The payer while the consumer group does not exist.
+    creator: u64,
     started: Instant,
     state: Mutex<State>,
     /// The last even and the last odd write that is committed; loading is the first. Under load, callers wait for one of
@@ -74,8 +84,9 @@ pub(super) struct State {
     pub(super) is_consumed: bool,
     /// Whether its counts have just come from a backup. Then they are no news for metrics and warnings.
     pub(super) has_imported_counts: bool,
-    /// Its part of the node's count of partitions.
-    counted: usize,
+    /// The caller that a new consumer group stores, so that it has a payer.
+    creator: Option<GroupConsumer>,
+    counted: Counted,
 }
 
 /// Changes the state when a call ends, however it does.
@@ -87,17 +98,19 @@ struct Wake<'a>(&'a Notify);
 impl Running {
     pub(super) fn new(
         context: Arc<CoordinatorContext>,
-        table: TableGroup,
+        tenure: &Tenure,
         name: &str,
-        is_new: bool,
+        caller: Option<&GroupConsumer>,
     ) -> Result<Arc<Self>, Error> {
+        let creator = share::owner(caller.map_or("", |it| &it.principal));
+        let stored = tenure.table.table().rows(name).map(stored_payer);
         // The rest is for those that it takes over from other nodes.
-        let limit = if is_new {
+        let limit = if stored.is_none() {
             NODE_PARTITIONS_MAX / 2
         } else {
             NODE_PARTITIONS_MAX
         };
-        if context.partitions.load(Relaxed) >= limit {
+        if context.partitions.counted(limit, stored.unwrap_or(creator)) >= limit {
             return Err(Error::Overloaded {
                 limit: "partitions of active consumer groups",
             });
@@ -106,9 +119,14 @@ impl Running {
             name: name.to_owned(),
             reader: context.reader.for_client(Arc::default()),
             context,
-            table,
+            table: tenure.table.clone(),
+            shares: Arc::clone(&tenure.shares),
+            creator,
             started: Instant::now(),
-            state: Mutex::default(),
+            state: Mutex::new(State {
+                creator: caller.cloned(),
+                ..State::default()
+            }),
             committed: Default::default(),
             is_saturated: AtomicBool::new(false),
             end: watch::Sender::default(),
@@ -127,7 +145,9 @@ impl Running {
 
     /// Uses the state as of now, and wakes the callers that this concerns. The driver is not woken.
     pub(super) fn with_state<T>(&self, work: impl FnOnce(&mut State, &Catalog) -> T) -> T {
-        let table_bytes = self.table.table().bytes();
+        let table_bytes = self
+            .shares
+            .bytes(&self.table.table(), &self.name, self.creator);
         let mut state = self.state.locked();
         let catalog = self.context.catalog.view();
         let now = self.now();
@@ -135,7 +155,8 @@ impl Running {
         state
             .group
             .doubt_clock(self.context.clock_doubt(now.wall_ms));
-        let node_partitions = self.partitions().load(Relaxed);
+        let partitions = &self.context.partitions;
+        let node_partitions = partitions.counted(NODE_PARTITIONS_MAX, state.counted.payer);
         state.group.set_node_partitions(node_partitions);
         let followed = std::mem::replace(&mut state.followed, catalog.version());
         if followed != catalog.version() || state.group.has_capacity_again() {
@@ -151,11 +172,25 @@ impl Running {
         let progress = state.group.revisions().progress;
         self.progress
             .send_if_modified(|old| std::mem::replace(old, progress) != progress);
-        let count = state.group.partitions().len() + PARTITIONS_EXTRA;
-        self.partitions().fetch_add(count, Relaxed);
-        self.partitions()
-            .fetch_sub(std::mem::replace(&mut state.counted, count), Relaxed);
+        self.charge(&mut state, &catalog);
         done
+    }
+
+    /// Gives a new consumer group its payer, and counts its partitions for the payer's share of the node.
+    fn charge(&self, state: &mut State, catalog: &Catalog) {
+        if state.creator.is_some() && state.group.exists() {
+            let creator = state.creator.take();
+            self.note_chooser(state, catalog, creator.as_ref());
+        }
+        let partitions = state.group.partitions().len() + PARTITIONS_EXTRA;
+        if partitions != state.counted.partitions {
+            let payer = match state.group.exists() {
+                true => state.group.payer(),
+                false => self.creator,
+            };
+            let counted = Counted { payer, partitions };
+            self.context.partitions.replace(&mut state.counted, counted);
+        }
     }
 
     /// As [`Running::with_state`], and wakes the driver. No client may hear the result before [`Running::commit`].
@@ -274,10 +309,6 @@ impl Running {
             refusal,
         }
     }
-
-    fn partitions(&self) -> &AtomicUsize {
-        &self.context.partitions
-    }
 }
 
 impl State {
@@ -289,8 +320,8 @@ impl State {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.partitions()
-            .fetch_sub(self.state.locked().counted, Relaxed);
+        let counted = &mut self.state.locked().counted;
+        self.context.partitions.replace(counted, Counted::default());
     }
 }
 

@@ -110,7 +110,8 @@ impl<'a> Search<'a> {
         let outline = {
             let (table, catalog) = (tenure.table.table(), context.catalog.view());
             let rows = table.rows(name);
-            rows.map(|it| Outline::in_table(it, table.bytes(), context.wall_ms(), &catalog))
+            let bytes = tenure.shares.bytes(&table, name, 0);
+            rows.map(|it| Outline::in_table(it, bytes, context.wall_ms(), &catalog))
         };
         let outline = match outline {
             None => return Vec::new(),

@@ -10,6 +10,7 @@ mod keys;
 mod metrics;
 mod open;
 mod results;
+mod room;
 mod rows;
 mod stage;
 mod tenure;
@@ -25,7 +26,8 @@ use kelda_proto::{
 };
 use kelda_types::{NodeId, PartitionNumber};
 use metrics::HomeMetrics;
-use tokio::sync::{Semaphore, watch};
+use room::Room;
+use tokio::sync::watch;
 
 use super::participant::Participants;
 use crate::{
@@ -68,9 +70,7 @@ pub(crate) struct Host {
     consumer_groups: Arc<ConsumerGroups>,
     reader: Reader,
     residents: Vec<Arc<dyn Resident>>,
-    /// A permit for each byte of the plans that are being staged. They may outlive their calls, and so the budgets of those.
-    room: Arc<Semaphore>,
-    room_bytes: usize,
+    room: Room,
     metrics: HomeMetrics,
     pub(super) gate: Arc<gate::Gate>,
 }
@@ -108,12 +108,10 @@ impl Host {
         reader: Reader,
         residents: Vec<Arc<dyn Resident>>,
     ) -> Self {
-        let room_bytes = resources.config.in_flight_bytes_max;
         Self {
             node: resources.raft_groups.node(),
             metrics: HomeMetrics::new(&lookup, resources.metrics.instruments()),
-            room: Arc::new(Semaphore::new(room_bytes)),
-            room_bytes,
+            room: Room::new(resources.config.in_flight_bytes_max),
             gate: Arc::default(),
             lookup,
             participants,

@@ -23,12 +23,13 @@ use kelda_proto::{
 };
 use prost::Message as _;
 use tokio::{
-    sync::{OwnedSemaphorePermit, oneshot},
+    sync::oneshot,
     time::{Instant, sleep, timeout, timeout_at},
 };
 
 use super::{
-    Open, Tenure, commit::Commit, results, rows::FULL, tenure::decode, torn::recovery_count,
+    Open, Tenure, commit::Commit, results, room::Taken, rows::FULL, tenure::decode,
+    torn::recovery_count,
 };
 use crate::{Error, TableError, TransactionError, contract::offset, random, tenure::ASK_AGAIN};
 
@@ -86,14 +87,12 @@ impl Tenure {
         staged.await.map_err(|_| ASK_AGAIN)??.wait().await
     }
 
-    async fn take_room(&self, plan: &TransactionPlan) -> Result<OwnedSemaphorePermit, Error> {
+    async fn take_room(&self, plan: &TransactionPlan) -> Result<Taken, Error> {
         if self.table.table().bytes() + SPARE_BYTES > table::BYTES_MAX {
             return Err(FULL);
         }
-        let bytes = (plan.encoded_len() + TASK_BYTES).min(self.host.room_bytes);
-        let room = Arc::clone(&self.host.room)
-            .acquire_many_owned(bytes as u32)
-            .await;
+        let bytes = plan.encoded_len() + TASK_BYTES;
+        let room = self.host.room.take(&plan.principal, bytes).await;
         room.map_err(|_| Error::NotReady)
     }
 
@@ -199,7 +198,7 @@ impl Tenure {
         let groups = join_all(
             plan.groups
                 .iter()
-                .map(|it| host.consumer_groups.stage(id, it)),
+                .map(|it| host.consumer_groups.stage(id, it, &plan.principal)),
         );
         let partitions = self.stage_partitions(id, plan, first, stages, contended);
         let (groups, partitions) = join(groups, partitions).await;

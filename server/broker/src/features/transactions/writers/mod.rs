@@ -8,7 +8,7 @@ mod roster;
 
 use std::sync::Arc;
 
-use kelda_admission::auth::Authorizer;
+use kelda_admission::auth::{Authorizer, Mode};
 use kelda_consensus::Groups;
 use kelda_proto::internal::v1::{
     WriterName, WriterProducer, WriterRequest, WriterResponse, home_request::Call,
@@ -48,7 +48,7 @@ impl Writers {
         Ok((handle.topic.id, handle.topic.partitions.len()))
     }
 
-    /// Calls one of the caller's own writers. That needs no grant, since each stage takes its own proof.
+    /// Calls one of the caller's own writers. Only a commit needs grants, since each stage takes its own proof.
     /// A refusal of the protocol is part of the response.
     pub async fn call(
         &self,
@@ -61,6 +61,27 @@ impl Writers {
             principal: caller.principal().map_or("", |it| it.as_str()).to_owned(),
             transactional_id: transactional_id.to_owned(),
         };
+        if matches!(&action, Action::End(end) if end.commit) && caller.mode() == Mode::Enforce {
+            let open = self
+                .send(name.clone(), producer, Action::Check(true))
+                .await?;
+            let scope = open.transaction.and_then(|it| it.scope).unwrap_or_default();
+            for topic in scope.topics.values() {
+                Proof::<may::Produce>::for_name(caller, &topic.name).await?;
+            }
+            for group in &scope.groups {
+                Proof::<may::ConsumeGroup>::for_name(caller, group).await?;
+            }
+        }
+        self.send(name, producer, action).await
+    }
+
+    async fn send(
+        &self,
+        name: WriterName,
+        producer: Option<WriterProducer>,
+        action: Action,
+    ) -> Result<WriterResponse, Error> {
         let home = home_of(&name.encode_to_vec());
         let request = WriterRequest {
             name: Some(name),

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, future::BoxFuture};
+use kelda_admission::auth::Mode;
 use kelda_machine::transaction::{
     RowChange, format_id,
     writers::{expired, open_scope, partition_count},
@@ -12,6 +13,7 @@ use kelda_proto::internal::v1::{
     TransactionSummary, WriterName, WriterOutcome, WriterRefusal, WriterRequest, WriterResponse,
     WriterScope, home_request::Call, home_response::Answer,
 };
+use kelda_types::access::{Identity, Operation, Resource};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tokio::{sync::oneshot, time::sleep};
@@ -20,26 +22,34 @@ use tokio_util::sync::CancellationToken;
 use super::roster::{Roster, Running, Turn};
 use crate::{
     Error, TransactionError,
+    directory::lookup::TopicLookup,
     tenure::ASK_AGAIN,
     transactions::{Open, Resident, Tenure},
 };
 
 const ROW_PREFIX: &[u8] = b"w";
 const EXPIRY_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the grants of an open transaction are checked.
+const GRANTS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// See the module.
-pub(crate) struct WriterKeeper;
+#[derive(Clone)]
+pub(crate) struct WriterKeeper {
+    pub(crate) lookup: Arc<TopicLookup>,
+    pub(crate) auth: Mode,
+}
 
 /// The writers of one home, during one tenure.
 #[derive(Clone)]
 struct AtHome {
+    keeper: WriterKeeper,
     tenure: Arc<Tenure>,
     roster: Arc<Roster>,
 }
 
 impl Resident for WriterKeeper {
     fn start(self: Arc<Self>, tenure: &Arc<Tenure>) {
-        AtHome::new(tenure).load();
+        AtHome::new(&self, tenure).load();
     }
 
     fn serve<'a>(
@@ -47,7 +57,7 @@ impl Resident for WriterKeeper {
         tenure: &'a Arc<Tenure>,
         call: &'a Call,
     ) -> Option<BoxFuture<'a, Result<Option<Answer>, Error>>> {
-        let home = || AtHome::new(tenure);
+        let home = || AtHome::new(self, tenure);
         match call {
             Call::Writer(request) => Some(
                 home()
@@ -62,8 +72,9 @@ impl Resident for WriterKeeper {
 }
 
 impl AtHome {
-    fn new(tenure: &Arc<Tenure>) -> Self {
+    fn new(keeper: &WriterKeeper, tenure: &Arc<Tenure>) -> Self {
         Self {
+            keeper: keeper.clone(),
             tenure: Arc::clone(tenure),
             roster: tenure.state(),
         }
@@ -200,7 +211,7 @@ impl AtHome {
             .now_ms()
             .saturating_sub(writer.use_time_ms)
             .max(0);
-        let mut wait = Duration::from_millis(
+        let wait = Duration::from_millis(
             writer
                 .timeout_ms
                 .saturating_sub(age_ms)
@@ -208,13 +219,45 @@ impl AtHome {
                 .unwrap_or(0),
         );
         self.tenure.spawn(async move {
-            while ended.run_until_cancelled(sleep(wait)).await.is_some() {
+            // All only wait.
+            let cause = tokio::select! {
+                () = ended.cancelled() => return,
+                () = sleep(wait) => "its timeout",
+                () = home.until_revoked(&name), if home.keeper.auth == Mode::Enforce => "a lost grant or token",
+            };
+            while !ended.is_cancelled() {
                 // Either the transaction has ended now, or the next round tries again.
-                let _ = home.expire(&name, id, "its timeout").boxed().await;
-                wait = EXPIRY_RETRY_INTERVAL;
+                let _ = home.expire(&name, id, cause).boxed().await;
+                ended.run_until_cancelled(sleep(EXPIRY_RETRY_INTERVAL)).await;
             }
         });
         Running { open, _timer }
+    }
+
+    async fn until_revoked(&self, name: &WriterName) {
+        loop {
+            sleep(GRANTS_INTERVAL).await;
+            if self.is_revoked(name) {
+                return;
+            }
+        }
+    }
+
+    /// Whether no valid token could commit the open transaction of a writer. The groups in certificates and JWTs are not stored, so
+    /// their transactions last until their timeout.
+    fn is_revoked(&self, name: &WriterName) -> bool {
+        let (writer, catalog) = (self.roster.writer(name), self.keeper.lookup.catalog());
+        let (Some(scope), access) = (writer.as_ref().and_then(open_scope), catalog.access()) else {
+            return false;
+        };
+        let may_commit = |identity: &Identity| {
+            let may = |operation, resource| access.allows(identity, operation, resource);
+            let (mut topics, mut groups) = (scope.topics.values(), scope.groups.iter());
+            topics.all(|it| may(Operation::Produce, Resource::Topic(&it.name)))
+                && groups.all(|it| may(Operation::Consume, Resource::ConsumerGroup(it)))
+        };
+        let tokens = access.token_identities(&name.principal, self.tenure.now_ms());
+        tokens.is_some_and(|mut own| !own.any(|it| may_commit(it)))
     }
 
     async fn abort(self, id: TransactionId) -> Result<(), Error> {

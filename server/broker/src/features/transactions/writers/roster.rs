@@ -47,6 +47,10 @@ impl Roster {
         state.open.extend(running.map(|it| (name, it)));
     }
 
+    pub(super) fn writer(&self, name: &WriterName) -> Option<StoredWriter> {
+        self.0.locked().writers.get(name).cloned()
+    }
+
     pub(super) fn owner_of(&self, id: TransactionId) -> Option<WriterName> {
         let state = self.0.locked();
         let owner = state.open.iter().find(|(_, it)| it.open.id() == id);
@@ -82,7 +86,7 @@ impl Roster {
 
 impl Turn {
     pub(super) fn writer(&self) -> Option<StoredWriter> {
-        self.roster.0.locked().writers.get(&self.name).cloned()
+        self.roster.writer(&self.name)
     }
 
     /// Judges a call, and reserves room for the changed writer. Also returns the turn of a writer that must be deleted for it.
