@@ -5,6 +5,7 @@ import { Window } from "./window.js";
 /** Silence is counted in ticks of a second, so a blocked event loop does not count as silence. */
 const PING_TICKS = 2;
 const DEAD_TICKS = 9;
+const GAP_MS_MAX = 2000;
 const PING_BYTES = 17;
 /** The heartbeats of a tick are smaller. */
 const BULK_BYTES = 2 << 10;
@@ -27,6 +28,8 @@ export class Traffic {
   #isUploading = false;
   #isPinging = false;
   #isQueued = false;
+  /** The last tick has seen a bulk of bytes, or a ping that still waited. */
+  #wasMoving = false;
   #roundTripMsMin = Number.POSITIVE_INFINITY;
 
   /** `onMove` gets a time at which bytes moved while any message had to wait behind them. */
@@ -43,15 +46,20 @@ export class Traffic {
     const { bytesRead = 0, bytesWritten = 0 } = this.session.connecting ? {} : this.session.socket;
     const read = bytesRead - this.#bytesRead;
     const isBulk = Math.max(read, bytesWritten - this.#bytesWritten) >= BULK_BYTES;
-    // The start of the tick, since this process or the peer may have frozen after it.
-    if (read > 0 && (this.#isPinging || (this.#isQueued && isBulk))) this.onMove(this.#tickedAt);
-    this.#tickedAt = performance.now();
+    const now = performance.now();
+    const isMoving =
+      read > 0 && (this.#isPinging || (this.#isQueued && (isBulk || this.#wasMoving)));
+    // After a longer gap, this process may have been frozen since those bytes.
+    if (isMoving) this.onMove(now < this.#tickedAt + GAP_MS_MAX ? now : this.#tickedAt);
+    this.#wasMoving = isMoving && (this.#isPinging || isBulk);
+    this.#tickedAt = now;
     this.#bytesRead = bytesRead;
     this.#bytesWritten = bytesWritten;
-    this.#isQueued = false;
     if (read > 0) this.#silentTicks = 0;
     else if (hasStreams || this.#silentTicks >= PING_TICKS) this.#silentTicks++;
-    if (isBulk || this.#silentTicks >= PING_TICKS) this.#ping();
+    // The queue may have grown behind the last ping.
+    if (isBulk || this.#isQueued || this.#silentTicks >= PING_TICKS) this.#ping();
+    this.#isQueued = false;
     this.#isUploading = isBulk || (this.#isUploading && this.#isPinging);
     // An older broker or a proxy may send nothing while it receives, and pings wait behind the upload.
     const factor = this.#isUploading ? this.patience.factor(this.#tickedAt) : 1;
