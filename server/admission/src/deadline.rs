@@ -3,7 +3,7 @@
 //! The client says how much time there is in `grpc-timeout`. A unary call that does not say gets a default, and
 //! nobody gets more than the maximum. A stream has a deadline only if its client set one, and then it covers the
 //! whole stream. A timeout that is not well-formed is refused as INVALID_ARGUMENT: to take it for none, or for some
-//! other, would be a guess about how long somebody wants to wait.
+//! other, would be a guess about how long somebody wants to wait. On a slow link, the default counts from the last progress.
 //!
 //! tonic's own handling of the header stays inert: it looks at the handler first, and by then this layer, which
 //! started its clock earlier, has answered.
@@ -23,7 +23,7 @@ use tokio::time::{Instant, Sleep};
 use tower::Service;
 use tower_layer::Layer;
 
-use super::{Methods, reply::Reply};
+use super::{Client, Methods, reply::Reply};
 
 /// When a call must be answered; among the request's extensions. Whoever forwards the call passes on what is left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -144,7 +144,17 @@ where
         if let Some(at) = at {
             request.extensions_mut().insert(Deadline(at.into_std()));
         }
+        let client = (!streaming && asked.is_none())
+            .then(|| request.extensions().get::<Arc<Client>>().cloned());
         DeadlineFuture::Running {
+            by_default: client
+                .flatten()
+                .zip(at)
+                .map(|(client, at)| DefaultDeadline {
+                    client,
+                    timeout: config.default,
+                    latest: at + config.max.saturating_sub(config.default),
+                }),
             inner: self.inner.call(request),
             sleep: at.map(tokio::time::sleep_until),
             streaming,
@@ -165,7 +175,23 @@ pin_project! {
             #[pin]
             sleep: Option<Sleep>,
             streaming: bool,
+            by_default: Option<DefaultDeadline>,
         },
+    }
+}
+
+/// A deadline that the client has not chosen.
+pub struct DefaultDeadline {
+    client: Arc<Client>,
+    timeout: Duration,
+    latest: Instant,
+}
+
+impl DefaultDeadline {
+    /// A later one, if the request may have spent its time on a slow link.
+    fn extended(&self) -> Option<Instant> {
+        let at = self.latest.min(self.client.link().moved()? + self.timeout);
+        (at > Instant::now()).then_some(at)
     }
 }
 
@@ -177,7 +203,7 @@ where
     type Output = Result<Response<DeadlineBody<B>>, E>;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let (inner, mut sleep, streaming) = match self.project() {
+        let (inner, mut sleep, streaming, by_default) = match self.project() {
             DeadlineFutureProj::Refused => {
                 return Poll::Ready(Ok(malformed().into_response()));
             }
@@ -185,7 +211,8 @@ where
                 inner,
                 sleep,
                 streaming,
-            } => (inner, sleep, *streaming),
+                by_default,
+            } => (inner, sleep, *streaming, by_default),
         };
         // The handler first: an answer that is there is better than the news that it is late, and a handler that
         // never waits never touches the timer.
@@ -200,11 +227,16 @@ where
                 })
             }));
         }
-        match sleep.as_mut().as_pin_mut() {
-            Some(sleep) => ready!(sleep.poll(cx)),
-            None => return Poll::Pending,
+        let Some(mut sleep) = sleep.as_mut().as_pin_mut() else {
+            return Poll::Pending;
+        };
+        loop {
+            ready!(sleep.as_mut().poll(cx));
+            match by_default.as_ref().and_then(DefaultDeadline::extended) {
+                Some(at) => sleep.as_mut().reset(at),
+                None => return Poll::Ready(Ok(exceeded().into_response())),
+            }
         }
-        Poll::Ready(Ok(exceeded().into_response()))
     }
 }
 

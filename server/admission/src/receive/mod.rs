@@ -49,7 +49,7 @@ pub const PUBLIC_BYTES_MAX: usize = FREE_BYTES;
 /// room for next to nothing.
 const PROGRESS_BYTES: usize = 1 << 20;
 const PROGRESS_WAIT: Duration = Duration::from_secs(60);
-/// How many of these waits a request gets while a quota may hold up its connection.
+/// How many of these waits a request gets while a quota or a slow link may hold up its connection.
 const PROGRESS_WAITS_MAX: usize = 10;
 /// Bytes before each gRPC message: a flag and the length.
 const PREFIX_BYTES: usize = 5;
@@ -413,16 +413,19 @@ impl<Q: Body<Data = Bytes, Error = Status>> Body for ReceiveBody<Q> {
             if *this.held <= FREE_BYTES {
                 return Poll::Pending;
             }
-            let pauses = this.received.taken.client().connection.pauses.load(Relaxed);
+            let client = this.received.taken.client();
+            let pauses = client.connection.pauses.load(Relaxed);
             loop {
                 let begin = || (Box::pin(sleep(PROGRESS_WAIT)), pauses);
                 let (wait, pauses_before) = this.patience.get_or_insert_with(begin);
                 ready!(wait.as_mut().poll(cx));
                 *this.waits += 1;
-                if pauses == *pauses_before || *this.waits >= PROGRESS_WAITS_MAX {
+                // Streams that wait for a quota may have filled the connection's window, or others may share a slow link.
+                let is_held_up =
+                    pauses != *pauses_before || client.link().moved_within(PROGRESS_WAIT);
+                if !is_held_up || *this.waits >= PROGRESS_WAITS_MAX {
                     return Poll::Ready(Some(Err(stopped().into_status())));
                 }
-                // Streams that wait for a quota may have filled the connection's window: then the client could not send.
                 *this.patience = None;
             }
         };
