@@ -14,6 +14,7 @@ use std::{
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -28,12 +29,15 @@ use tower::Service;
 use tower_layer::Layer;
 
 use super::{
-    Client,
+    Client, SlowLink,
     pool::{Kind, LOOK_AGAIN, Pool, Taken},
 };
 
 /// Largest piece that is handed to HTTP/2 at a time. A client that takes one in a minute reads.
 const PIECE_BYTES_MAX: usize = 256 << 10;
+/// The same while the link has been slow within [`SLOW_FOR`]. Many streams may share it, and each must show its progress.
+const SLOW_PIECE_BYTES_MAX: usize = 32 << 10;
+const SLOW_FOR: Duration = Duration::from_secs(10);
 /// Answers of up to this many bytes need no room: the limits on calls and streams bound them.
 const FREE_BYTES: usize = 8 << 10;
 /// Messages of up to this many bytes are handed to HTTP/2 as they are; the end of an answer does not wait for them.
@@ -149,6 +153,16 @@ impl Answer {
     /// How many pieces the client has taken: it reads while this grows.
     pub fn pieces_sent(&self) -> usize {
         self.pieces_sent.load(Relaxed)
+    }
+
+    /// Whether HTTP/2 has pieces that the client has not taken.
+    pub fn is_sending(&self) -> bool {
+        self.sending.load(Relaxed) > 0
+    }
+
+    /// The link that it is sent over.
+    pub fn link(&self) -> &SlowLink {
+        self.client.link()
     }
 
     /// Room for a message that is about to be sent. Most have taken it before they were made; the rest is counted now.
@@ -386,13 +400,17 @@ impl<B: Body<Data = Bytes>> Body for AnswerBody<B> {
         }
         if this.end.is_some() {
             answer.sent.register(cx.waker());
-            if answer.sending.load(Relaxed) > 0 {
+            if answer.is_sending() {
                 return Poll::Pending;
             }
             return Poll::Ready(this.end.take().flatten().map(Ok));
         }
         UNREAD.set(Some(true));
-        let bytes = this.rest.split_to(this.rest.len().min(PIECE_BYTES_MAX));
+        let length = match this.rest.len() {
+            SLOW_PIECE_BYTES_MAX.. if answer.link().moved_within(SLOW_FOR) => SLOW_PIECE_BYTES_MAX,
+            length => length.min(PIECE_BYTES_MAX),
+        };
+        let bytes = this.rest.split_to(length);
         let Some(room) = this.room else {
             return Poll::Ready(Some(Ok(Frame::data(bytes))));
         };
@@ -409,10 +427,9 @@ impl<B: Body<Data = Bytes>> Body for AnswerBody<B> {
     }
 
     fn is_end_stream(&self) -> bool {
-        let is_sent = |answer: &Arc<Answer>| answer.sending.load(Relaxed) == 0;
         self.rest.is_empty()
             && self.end.is_none()
-            && self.answer.as_ref().is_none_or(is_sent)
+            && self.answer.as_ref().is_none_or(|it| !it.is_sending())
             && self.inner.is_end_stream()
     }
 

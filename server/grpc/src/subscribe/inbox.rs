@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use kelda_broker::{ConsumerGroupCaller, Error, Submitted};
 use kelda_proto::{
     internal::v1::UnmatchedRecords,
-    v1::{SubscribeConfirm, subscribe_request::Message},
+    v1::{Settlement, SubscribeConfirm, SubscribeSettle, subscribe_request::Message},
 };
 use tokio::time::sleep;
 
@@ -26,6 +26,8 @@ pub(super) struct Inbox {
     waiting: Vec<Submitted>,
     /// The stream's own report, for the next call.
     pub(super) unmatched: Vec<UnmatchedRecords>,
+    /// The stream's own extensions, for the next call.
+    pub(super) extensions: Vec<Settlement>,
     bytes: usize,
     /// Whether all that waits are commits that came during a call.
     may_linger: bool,
@@ -42,7 +44,7 @@ impl Inbox {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty() && self.unmatched.is_empty()
+        self.waiting.is_empty() && self.unmatched.is_empty() && self.extensions.is_empty()
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -61,6 +63,7 @@ impl Inbox {
                 caller.clone(),
                 std::mem::take(&mut self.waiting),
                 std::mem::take(&mut self.unmatched),
+                std::mem::take(&mut self.extensions),
             ));
         }
         !self.call.is_free()
@@ -69,15 +72,26 @@ impl Inbox {
 
 async fn submit(
     caller: ConsumerGroupCaller,
-    messages: Vec<Submitted>,
+    mut messages: Vec<Submitted>,
     unmatched: Vec<UnmatchedRecords>,
+    extensions: Vec<Settlement>,
 ) -> Result<Vec<SubscribeConfirm>, Error> {
     let id = |submitted: &Submitted| match &submitted.message {
         Message::Commit(commit) => Some(commit.correlation_id),
         Message::Settle(settle) => Some(settle.correlation_id),
         _ => None,
     };
-    let ids: Vec<_> = messages.iter().map(id).collect();
+    let mut ids: Vec<_> = messages.iter().map(id).collect();
+    // First, so that the member's own extensions win. It gets no confirm of these.
+    if !extensions.is_empty() {
+        let message = Message::Settle(SubscribeSettle {
+            correlation_id: 0,
+            settlements: extensions,
+        });
+        let unchecked = Vec::new();
+        messages.insert(0, Submitted { message, unchecked });
+        ids.insert(0, None);
+    }
     let outcomes = ids
         .into_iter()
         .zip(caller.submit(messages, unmatched).await?);

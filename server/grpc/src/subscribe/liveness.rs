@@ -60,6 +60,11 @@ impl Liveness {
         self.heard = Instant::now();
     }
 
+    /// Its connection has moved slowly at that time, so its heartbeats may wait behind other bytes.
+    pub(super) fn excuse_until(&mut self, moved: Instant) {
+        self.heard = self.heard.max(moved);
+    }
+
     /// The member has sent a credit, a commit or a settle.
     pub(super) fn see_work(&mut self) {
         self.blocked = None;

@@ -15,6 +15,7 @@ mod queue;
 mod slot;
 mod stalls;
 mod stream;
+mod transit;
 
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use kelda_proto::v1::{GroupRecords, SubscribeResponse, subscribe_response::Event};
 
-use super::credit::Credits;
+use super::{credit::Credits, transit::Transit};
 use crate::encoded::Encoded;
 
 /// With so many bytes in it, the member's messages are not read: each could add a confirm.
@@ -20,6 +20,7 @@ pub(super) struct Outbox {
     /// Without records, which have room of their own.
     bytes: usize,
     pub(super) credit: Credits,
+    pub(super) transit: Transit,
 }
 
 impl Outbox {

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bytes::Bytes;
 use kelda_broker::{ConsumerGroupCaller, Cost, Delivery, Error};
 use kelda_proto::{
     internal::v1::GroupTake,
@@ -101,7 +102,9 @@ impl QueueFeed {
             .gaps
             .into_iter()
             .for_each(|gap| outbox.add(Event::Gap(gap)));
+        let bytes = records.values().map(Bytes::len).sum();
         for lease in response.leases {
+            outbox.transit.add(&lease, bytes);
             let encoded = records.remove(&lease.lease_id).unwrap_or_default();
             outbox.add_records(lease, encoded);
         }

@@ -312,6 +312,8 @@ impl Stream {
             (Message::RevokeDone(_), Feed::Log(_)) => {}
             (Message::Settle(settle), Feed::Queue(_)) => {
                 checks.settlements("settle.", &settle.settlements);
+                let newest = settle.settlements.iter().map(|it| it.lease_id).max();
+                self.outbox.transit.arrived(newest.unwrap_or(0));
             }
             (Message::Hello(_), _) => checks.fail("hello", "must be the first message only"),
             (Message::Settle(_), _) => {
@@ -357,14 +359,23 @@ impl Stream {
         if self.inbox.is_full() {
             self.liveness.hear();
         }
+        if let Some(moved) = self.context.answer.link().moved() {
+            self.liveness.excuse_until(moved);
+        }
         if Instant::now() >= self.liveness.deadline() {
             return Err(End::Silent);
         }
         if Instant::now() < self.beat {
             return Ok(());
         }
-        self.beat = self.caller.next_beat(self.liveness.times.heartbeat);
-        let is_unread = !std::mem::take(&mut self.has_sent) && !self.outbox.is_empty();
+        let (heartbeat, has_queued) = (self.liveness.times.heartbeat, !self.outbox.is_empty());
+        self.beat = self.caller.next_beat(heartbeat);
+        let transit = &mut self.outbox.transit;
+        if let Some(extensions) = transit.look(&self.context.answer, has_queued, heartbeat) {
+            self.inbox.extensions = extensions;
+            self.see_work();
+        }
+        let is_unread = !std::mem::take(&mut self.has_sent) && has_queued;
         let has_credit = self.outbox.credit.left().is_some();
         let is_blocked = match &self.feed {
             Feed::Log(log) => log.has_lag() && !has_credit,
