@@ -53,6 +53,15 @@ def tier(stack: Stack) -> None:
     stack.holds("a sound tier does not alert", f"absent({alerts('TierUploadsBehind|TierDamaged')[0]})")
 
 
+def tables_and_schedules(stack: Stack) -> None:
+    """Each tick is a transaction, and puts a key that expires before the next one."""
+    stack.run("topic", "create", "keys", "--partitions=1", "--replication-factor=3", "--compact", "--key-index")
+    stack.run("kv", "put", "keys", "lasting", "value")
+    stack.run("schedule", "set", "keys", "tick", "value", "--key=passing", "--every=2s", "--ttl=1s", "--timeout=1m")
+    counters = ("schedule_jobs", "transactions_committed", "key_expired")
+    stack.holds("a schedule writes to a table", *(f"rate(kelda_{it}_total[10s]) > 0" for it in counters))
+
+
 def losses(stack: Stack) -> None:
     """The consumer group `stopped` reads one record, and falls behind."""
     stack.holds("no record is at risk yet", f"absent({alerts('GroupRecordsLost|GroupNearRetention')[0]})")
@@ -134,6 +143,7 @@ def main():
         promtool("test", "rules", *CASES)
         healthy_load(stack)
         tier(stack)
+        tables_and_schedules(stack)
         losses(stack)
         faults(stack)
         panels.check(stack, since)

@@ -13,6 +13,7 @@ VALUES = {"job": "kelda", "instance": "node1", "topic": "orders", "group": "work
 MAY_BE_ZERO = re.compile(
     "kelda_(budget_|clock_skew|closed_replicas|gossip_announcements|otlp_exported|peer_throttled|shed|storage_reusable)"
     "|kelda_group_(expired|rebalances)|kelda_(compaction_|key_calls|key_index_used)|kelda_tier_(damaged|request_failures|upload_lag)"
+    "|kelda_schedule_(failures|skips)|kelda_transactions_(aborted|conflicts|oldest|running|torn)|kelda_partition_stages"
 )
 
 
@@ -64,7 +65,7 @@ def has_data(stack, since, query, legend):
 def check(stack, since):
     """Every query must have had data at some time after `since`."""
     paths = sorted((SHIPPED / "grafana/dashboards").glob("*.json"))
-    expected = {"clients", "groups", "idle", "node", "overview", "tier", "topic"}
+    expected = {"clients", "groups", "idle", "node", "overview", "schedules", "tables", "tier", "topic", "transactions"}
     require({path.stem for path in paths} >= expected, "a dashboard is missing")
     for path in paths:
         dashboard = json.loads(path.read_text())
