@@ -11,6 +11,7 @@ mod output;
 mod page;
 mod parse;
 mod printable;
+mod trace;
 
 use std::process::ExitCode;
 

@@ -37,6 +37,13 @@ pub fn from_headers(headers: &HeaderMap) -> Option<&[u8]> {
     }
 }
 
+/// A well-formed header in version 00, for a process that only passes it on.
+pub fn normalized(value: &[u8]) -> Option<String> {
+    parse(value)?;
+    // Further fields of a later version may be any bytes.
+    Some(format!("00{}", str::from_utf8(&value[2..LENGTH]).ok()?))
+}
+
 /// Reads `version "-" trace-id "-" parent-id "-" flags`, all in lower-case hexadecimal.
 pub(super) fn parse(value: &[u8]) -> Option<SpanContext> {
     let fields: &[u8; LENGTH] = value.first_chunk()?;

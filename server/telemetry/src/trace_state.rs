@@ -19,6 +19,11 @@ pub fn from_headers(headers: &HeaderMap) -> Vec<u8> {
     Vec::from_iter(values).join(&b',')
 }
 
+/// As much of a list as a node would keep, unless that is nothing.
+pub fn normalized(value: &[u8]) -> Option<String> {
+    Some(parse(value).header()).filter(|it| !it.is_empty())
+}
+
 /// A malformed list counts as empty, and a long one loses whole entries.
 pub(super) fn parse(value: &[u8]) -> TraceState {
     let entries = str::from_utf8(value).unwrap_or_default().split(',');

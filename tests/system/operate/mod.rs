@@ -1,6 +1,7 @@
 //! What operators use: quotas, caps between nodes, traces, metrics.
 
 mod collector;
+mod continued_traces;
 mod export;
 mod export_settings;
 mod metrics;

@@ -22,6 +22,7 @@ use super::{
 use crate::{
     commands::worker::{Attempts, Control, Membership},
     interrupt::SETTLE_MAX,
+    trace::TraceContext,
 };
 
 /// Longest key in the environment of a command; a much longer one would keep the command from starting.
@@ -66,8 +67,12 @@ impl Exec {
         input: Vec<u8>,
         control: &Control,
     ) -> io::Result<Result<Vec<Output>, Verdict>> {
+        let trace = TraceContext::of_records(job.records.iter().map(|it| &it.record));
         let mut running = self.watchdog.run(&self.command, input, |shell| {
             export(shell, job, context);
+            if let Some(trace) = &trace {
+                trace.export(shell);
+            }
             if self.output.is_some() {
                 shell.stdout(Stdio::piped());
             }

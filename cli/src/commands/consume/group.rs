@@ -25,8 +25,8 @@ pub(super) struct GroupOptions {
     #[arg(long, value_enum, ignore_case = true)]
     mode: Option<Mode>,
     /// Run this shell command for each record, with the formatted record as its input. Its environment has RECORD_TOPIC,
-    /// RECORD_PARTITION, RECORD_OFFSET, RECORD_ATTEMPT, RECORD_LAST_CAUSE and RECORD_KEY of the first record, RECORD_COUNT, and
-    /// RECORD_EPOCH in mode log
+    /// RECORD_PARTITION, RECORD_OFFSET, RECORD_ATTEMPT, RECORD_LAST_CAUSE and RECORD_KEY of the first record, RECORD_COUNT,
+    /// RECORD_EPOCH in mode log, and TRACEPARENT and TRACESTATE of a traced record
     #[arg(long, value_name = "COMMAND")]
     pub(super) exec: Option<String>,
     /// Kill a command after this time, as a failed attempt; or forever [default: --processing-timeout if given, otherwise 1h]

@@ -46,6 +46,7 @@ use crate::{
         duration::duration, format::unescape, header::header, size::size_at_least_one,
         start::due_time,
     },
+    trace::TraceContext,
 };
 
 /// Write a value, or lines of text, as records to a topic, and wait until all are acknowledged
@@ -58,6 +59,8 @@ use crate::{
 ///
 /// With --input-format json each line is a whole record, as `kelda consume -o json` writes it. Then --key, --delay,
 /// --deliver-at and --ttl apply to the records that have no key or no such time, and --header adds to their headers.
+///
+/// Records continue the trace in the variables TRACEPARENT and TRACESTATE, unless they have their own.
 #[derive(Debug, Args)]
 pub(crate) struct Produce {
     /// Name of the topic
@@ -257,6 +260,7 @@ impl Produce {
             key: self.key.clone().map(Bytes::from),
             separator: self.key_separator.clone(),
             headers: self.headers.clone(),
+            trace: TraceContext::of_environment(),
             delay_ms: self.delay,
             deliver_at_ms: self.deliver_at,
             ttl_ms: self.ttl,

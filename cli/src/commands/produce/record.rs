@@ -4,6 +4,8 @@ use bytes::Bytes;
 use kelda_proto::v1::{Header, LogRecord};
 use kelda_server::telemetry::clock::now_ms;
 
+use crate::trace::TraceContext;
+
 /// What is the same for every line.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Template {
@@ -13,6 +15,8 @@ pub(super) struct Template {
     pub(super) separator: Option<Bytes>,
     /// Headers of every record.
     pub(super) headers: Vec<Header>,
+    /// The trace of every record that has none.
+    pub(super) trace: Option<TraceContext>,
     /// Queues get each record so long after it is made.
     pub(super) delay_ms: Option<i64>,
     /// Or at this time.
@@ -45,6 +49,9 @@ impl Template {
         record.headers.extend_from_slice(&self.headers);
         record.deliver_at_ms = record.deliver_at_ms.or(delayed).or(self.deliver_at_ms);
         record.ttl_ms = record.ttl_ms.or(self.ttl_ms);
+        if let Some(trace) = &self.trace {
+            trace.add_to(&mut record);
+        }
         record
     }
 }

@@ -13,7 +13,7 @@ use super::{
     credentials::Credentials,
     headers::{self, percent_encoded},
 };
-use crate::parse::format::Located;
+use crate::{parse::format::Located, trace::TraceContext};
 
 /// Encoded, a longer key would pass the 4 KiB that some servers allow for a header.
 const KEY_BYTES_MAX: usize = 1024;
@@ -61,6 +61,11 @@ impl Message {
             }
             None => record.value.clone().unwrap_or_default(),
         };
+        if let Some(trace) = TraceContext::of_records([record]) {
+            for (name, value) in trace.headers() {
+                headers.insert(name, value.parse().expect("it is printable ASCII"));
+            }
+        }
         for name in &options.copied {
             if let Some(value) = header(record, name.as_str()) {
                 let value = headers::value(value);

@@ -99,6 +99,32 @@ fn requests_are_signed_and_keep_their_id_until_the_topic_is_another() {
 }
 
 #[test]
+fn a_request_continues_the_trace_of_its_record_unless_that_is_malformed() {
+    const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    let (site, broker) = with_jobs("");
+    for (parent, state) in [(PARENT, "a=b"), (PARENT, "a=\r\nb: c"), ("00-\n", "a=b")] {
+        let headers = [("traceparent", parent), ("tracestate", state)];
+        let headers = headers.map(|(key, value)| json!({"key": key, "value": value}));
+        let record = json!({"value": "x", "headers": headers}).to_string();
+        broker.produce(&["jobs", "--input-format", "json"], &record);
+    }
+    let receiver = Receiver::start(|_| status(200));
+    push(&site, &receiver.url, "--concurrency 1");
+    let requests = receiver.requests();
+    let traces = requests.iter().map(|request| {
+        ["traceparent", "tracestate"].map(|it| request.headers.get(it).map(String::as_str))
+    });
+    assert_eq!(
+        Vec::from_iter(traces),
+        [
+            [Some(PARENT), Some("a=b")],
+            [Some(PARENT), None],
+            [None, None]
+        ]
+    );
+}
+
+#[test]
 fn typed_values_go_as_json_or_binary_and_a_tombstone_is_marked() {
     let (site, broker) = with_jobs("");
     site.write(

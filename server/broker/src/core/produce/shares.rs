@@ -15,13 +15,18 @@ use kelda_proto::{
 };
 use kelda_types::{PartitionNumber, TopicId};
 
+pub(crate) use super::traced::Sends;
 use super::{
     ProduceOptions, Producer, check,
     table_rules::{checked_key, partition_of},
     traced::Contexts,
     validate::{PartitionBatch, no_records},
 };
-use crate::{Error, Produce, TransactionError, directory::TopicHandle, log::pending::Checked};
+use crate::{
+    Error, Produce, TransactionError,
+    directory::TopicHandle,
+    log::pending::{Checked, Origin},
+};
 
 /// The shares of a transaction's partitions, as far as its items are checked.
 #[derive(Default)]
@@ -102,6 +107,7 @@ impl Producer {
     pub(crate) async fn share_append(
         &self,
         shares: &mut Shares,
+        sends: &mut Sends,
         item: u32,
         mut call: Produce,
         client: &Client,
@@ -109,10 +115,13 @@ impl Producer {
         let sharing = async {
             check(call.violations())?;
             let topic = self.lookup.find_topic(&call.topic, call.topic_id).await?;
-            let (options, mut contexts) = (ProduceOptions::CLIENT, Contexts::default());
+            let options = ProduceOptions::CLIENT;
+            let mut contexts = Contexts::new(&self.metrics, Origin::Client);
             let (batches, refusal) = self
                 .batches(&topic, &mut call, &options, client, &mut contexts)
                 .await?;
+            let counts = batches.iter().map(|it| it.batch.summary.record_count);
+            sends.begin(contexts, &call.topic, counts);
             if let Some(refusal) = refusal {
                 self.check_newest_schema(&topic).await?;
                 return Err(*refusal);

@@ -68,6 +68,40 @@ impl Contexts {
     }
 }
 
+/// The spans of the appends of a transaction, which last until its outcome is known. By default there are none.
+#[derive(Default)]
+pub(crate) struct Sends {
+    spans: Vec<Span>,
+    spans_max: usize,
+}
+
+impl Sends {
+    /// For a transaction that is going to run.
+    pub(crate) fn traced() -> Self {
+        Self {
+            spans: Vec::new(),
+            spans_max: LINKS_MAX,
+        }
+    }
+
+    pub(super) fn begin(
+        &mut self,
+        contexts: Contexts,
+        topic: &str,
+        counts: impl Iterator<Item = u32>,
+    ) {
+        if contexts.root.is_on() && self.spans.len() < self.spans_max {
+            self.spans.push(contexts.send_span(topic, counts));
+        }
+    }
+
+    pub(crate) fn end<T>(self, outcome: &Result<T, Error>) {
+        if let Err(error) = outcome {
+            self.spans.into_iter().for_each(|it| fail(it, error));
+        }
+    }
+}
+
 /// Ends the span of a produce that was not queued.
 pub(super) fn fail(span: Span, error: &Error) {
     span.fail(&without_content(error));
@@ -77,7 +111,7 @@ pub(super) fn fail(span: Span, error: &Error) {
 fn without_content(error: &Error) -> String {
     match error {
         Error::InvalidRecords(it) => format!("records that do not fit the schema: {}", it.count),
-        Error::InPart(cause) => without_content(cause),
+        Error::InPart(cause) | Error::InItem { cause, .. } => without_content(cause),
         other => other.to_string(),
     }
 }

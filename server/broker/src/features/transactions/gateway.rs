@@ -19,7 +19,10 @@ use tokio::task::coop::consume_budget;
 use super::{Homes, key};
 use crate::{
     Acks, ConsumerGroups, Content, Cost, Error, Produce, Producer, Proof, Throttle,
-    TransactionError, Visibility, directory::lookup::TopicLookup, may, produce::shares::Shares,
+    TransactionError, Visibility,
+    directory::lookup::TopicLookup,
+    may,
+    produce::shares::{Sends, Shares},
     readiness::Readiness,
 };
 
@@ -63,7 +66,11 @@ impl Transactions {
     ) -> Result<TransactResponse, Error> {
         let permitted = self.permit(caller, request).await?;
         let (key, permitted) = key::of(caller, permitted, salt).await?;
-        let outcome = match (self.plan(caller, throttle, client, permitted).await, key) {
+        let mut sends = Sends::traced();
+        let plan = self
+            .plan(caller, throttle, client, permitted, &mut sends)
+            .await;
+        let outcome = match (plan, key) {
             (Ok(mut plan), key) => {
                 amend(&mut plan);
                 plan.key = key.map(|it| key::widened(it, &plan, &self.lookup));
@@ -75,6 +82,7 @@ impl Transactions {
             }
             (Err(error), _) => Err(error),
         };
+        sends.end(&outcome);
         outcome.map_err(|error| Visibility::of(caller).redact(error))
     }
 
@@ -87,7 +95,10 @@ impl Transactions {
         request: TransactRequest,
     ) -> Result<TransactionPlan, Error> {
         let permitted = self.permit(caller, request).await?;
-        self.plan(caller, throttle, client, permitted).await
+        // The ticks of a schedule all have the same headers, so their trace would never end.
+        let mut sends = Sends::default();
+        self.plan(caller, throttle, client, permitted, &mut sends)
+            .await
     }
 
     /// Answers another node, if this one leads the home.
@@ -125,6 +136,7 @@ impl Transactions {
         throttle: &'a Throttle,
         client: &'a Client,
         permitted: Permitted,
+        sends: &'a mut Sends,
     ) -> BoxFuture<'a, Result<TransactionPlan, Error>> {
         Box::pin(async move {
             let groups = self.consumer_groups.shares(caller, &permitted.rest).await?;
@@ -134,7 +146,7 @@ impl Transactions {
             for (item, call) in (0..).zip(appends) {
                 consume_budget().await;
                 self.producer
-                    .share_append(&mut shares, item, call, client)
+                    .share_append(&mut shares, sends, item, call, client)
                     .await?;
                 check_size(&shares)?;
             }

@@ -25,7 +25,7 @@ use crate::{
     consumer_groups::Transactor,
     directory::{TopicHandle, lookup::TopicLookup},
     may,
-    produce::shares::Shares,
+    produce::shares::{Sends, Shares},
 };
 
 /// Pause between two attempts to create the homes, each of which may take seconds to fail.
@@ -191,16 +191,18 @@ impl DeadLetterWriter {
     }
 
     async fn transact(&self, call: Produce, marks: GroupShare) -> Result<(), Error> {
-        let mut shares = Shares::default();
+        let (mut shares, mut sends) = (Shares::default(), Sends::traced());
         self.producer
-            .share_append(&mut shares, 0, call, &self.client)
+            .share_append(&mut shares, &mut sends, 0, call, &self.client)
             .await?;
         let plan = TransactionPlan {
             partitions: shares.finish(false),
             groups: vec![marks],
             ..TransactionPlan::default()
         };
-        self.homes.run(plan).await.map(drop)
+        let outcome = self.homes.run(plan).await;
+        sends.end(&outcome);
+        outcome.map(drop)
     }
 }
 
