@@ -8,6 +8,7 @@ pub mod disk;
 pub mod emulators;
 pub mod faults;
 pub mod files;
+pub mod forward_proxy;
 pub mod issuer;
 pub mod kafka;
 pub mod objects;

@@ -3,6 +3,7 @@
 use std::{collections::HashSet, ops::Range, time::Duration};
 
 use bytes::Bytes;
+use kelda_outbound::Proxies;
 use kelda_tier::Listed;
 
 use super::{
@@ -60,6 +61,7 @@ impl Bucket {
         name: &str,
         prefix: &str,
         timeout: Duration,
+        proxies: &Proxies,
     ) -> Result<Self, Error> {
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
@@ -67,10 +69,10 @@ impl Bucket {
         let prefix = format!("{prefix}{slash}");
         let client = match service {
             Service::S3 => Client::S3(Box::new(s3::Bucket::open(
-                name, &prefix, timeout, variables,
+                name, &prefix, timeout, proxies, variables,
             )?)),
             _ => Client::Cloud(cloud::Bucket::open(
-                service, name, &prefix, timeout, variables,
+                service, name, &prefix, timeout, proxies, variables,
             )?),
         };
         Ok(Self { prefix, client })

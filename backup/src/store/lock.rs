@@ -175,7 +175,12 @@ mod tests {
     async fn a_holder_that_stood_still_never_gets_its_lock_back() {
         let directory = tempfile::tempdir().unwrap();
         let location = Location::Directory(directory.path().into());
-        let store = Store::open(&location, Duration::ZERO).unwrap();
+        let store = Store::open(
+            &location,
+            Duration::ZERO,
+            &kelda_outbound::Proxies::default(),
+        )
+        .unwrap();
         let lock = Lock::new(&store, Access::Write);
         let now = lock.confirm().await.unwrap();
         *lock.renewed.lock().await = Some(now - EXPIRY);

@@ -18,6 +18,7 @@ use std::{collections::HashSet, num::NonZeroU64, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
+use kelda_outbound::Proxies;
 pub use location::{Location, Service};
 pub use tier::open_tier;
 
@@ -51,7 +52,7 @@ pub(crate) struct Object {
 
 impl Store {
     /// Opens a location that exists. A failing or silent request to a bucket is repeated for `timeout`.
-    pub fn open(location: &Location, timeout: Duration) -> Result<Self, Error> {
+    pub fn open(location: &Location, timeout: Duration, proxies: &Proxies) -> Result<Self, Error> {
         let backend = match location {
             Location::Directory(root) => Directory::open(root)
                 .map(Backend::Directory)
@@ -60,7 +61,7 @@ impl Store {
                 service,
                 name,
                 prefix,
-            } => Backend::Bucket(Bucket::open(*service, name, prefix, timeout)?),
+            } => Backend::Bucket(Bucket::open(*service, name, prefix, timeout, proxies)?),
         };
         Ok(Self {
             backend: Arc::new(backend),
@@ -84,13 +85,17 @@ impl Store {
     }
 
     /// As [`Store::open`], and creates a missing directory.
-    pub fn open_or_create(location: &Location, timeout: Duration) -> Result<Self, Error> {
+    pub fn open_or_create(
+        location: &Location,
+        timeout: Duration,
+        proxies: &Proxies,
+    ) -> Result<Self, Error> {
         sharing::check_directory(location)?;
         if let Location::Directory(root) = location {
             directory::create(root)
                 .map_err(|error| failure("create", location.to_string(), &error))?;
         }
-        Self::open(location, timeout)
+        Self::open(location, timeout, proxies)
     }
 
     /// How many writes keep it busy. More would only queue on a disk, ahead of the syncs of a node that shares it.

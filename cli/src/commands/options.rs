@@ -1,9 +1,42 @@
 //! Options that several commands have.
 
-use clap::{ValueEnum, builder::RangedI64ValueParser};
+use clap::{
+    ArgAction, Args, ValueEnum,
+    builder::{BoolishValueParser, RangedI64ValueParser},
+};
+use kelda_outbound::Proxies;
 use kelda_proto::v1::Compression as WireCompression;
 
-use crate::parse::duration::duration;
+use crate::{failure::Failure, parse::duration::duration};
+
+/// The node's `--use-env-proxy`, for a command that sends HTTP requests to another service.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct ProxyOption {
+    /// Send HTTP requests through the proxy in HTTPS_PROXY or HTTP_PROXY, except to the hosts in NO_PROXY
+    ///
+    /// Calls to a broker never take a proxy.
+    // It takes a value, since a plain switch would be on with any value of its variable.
+    #[arg(
+        long,
+        env = "KELDA_USE_ENV_PROXY",
+        action = ArgAction::Set,
+        value_name = "true|false",
+        value_parser = BoolishValueParser::new(),
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        default_value = "false",
+        hide_default_value = true,
+        hide_possible_values = true
+    )]
+    use_env_proxy: bool,
+}
+
+impl ProxyOption {
+    pub(crate) fn proxies(self) -> Result<Proxies, Failure> {
+        Proxies::from_env(self.use_env_proxy).map_err(|error| Failure::usage(error.to_string()))
+    }
+}
 
 /// How batches are compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

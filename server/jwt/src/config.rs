@@ -3,6 +3,7 @@
 use std::{net::IpAddr, path::PathBuf};
 
 use http::Uri;
+use kelda_outbound::Proxies;
 
 /// Where Kubernetes mounts a pod's `token` and the cluster's `ca.crt`.
 pub const ACCOUNT_DIR: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -21,6 +22,8 @@ pub struct Config {
     pub oidc_groups_claim: String,
     /// CAs of the issuers' HTTPS servers, beside those of the system.
     pub oidc_ca_file: Option<PathBuf>,
+    /// They apply to the issuers with `https`.
+    pub proxies: Proxies,
     /// None: service accounts are not accepted.
     pub kubernetes: Option<Kubernetes>,
     /// The data directory, where keys outlast a restart.

@@ -10,16 +10,11 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderValue, Request, StatusCode, Uri, header};
 use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::TokioExecutor,
-};
-use kelda_tls::{Fault, ServerVerifier, pem};
+use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use kelda_outbound::{Connector, Proxies, ProxyError};
+use kelda_tls::{Fault, pem};
 use kelda_types::access::is_same_issuer;
-use rustls::{
-    ClientConfig, RootCertStore, client::WebPkiServerVerifier, pki_types::CertificateDer,
-};
+use rustls::{RootCertStore, pki_types::CertificateDer};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -35,8 +30,10 @@ pub(crate) enum Source {
         issuer: String,
         system_roots: RootCertStore,
         ca_file: Option<PathBuf>,
+        proxies: Proxies,
     },
     /// At a fixed path of the API server. Discovery could name another host, which must not see the pod's token.
+    /// Its address is valid only in the cluster, so it takes no proxy.
     ApiServer { url: Uri, account_dir: PathBuf },
 }
 
@@ -62,8 +59,8 @@ pub(crate) enum Error {
     Status { url: String, status: StatusCode },
     #[error("{url} answers with a Content-Encoding, although the request allows none")]
     Encoded { url: String },
-    #[error("no answer within {TIMEOUT:?}")]
-    Timeout,
+    #[error("no answer within {TIMEOUT:?}{via}")]
+    Timeout { via: String },
     #[error("the discovery document is not JSON with issuer and jwks_uri")]
     NoDiscovery,
     #[error("the provider calls itself \"{0:.250}\": --oidc-issuer must be that URL")]
@@ -75,7 +72,8 @@ pub(crate) enum Error {
 }
 
 struct Session {
-    client: Client<HttpsConnector<HttpConnector>, Empty<Bytes>>,
+    client: Client<Connector, Empty<Bytes>>,
+    connector: Connector,
     authorization: Option<HeaderValue>,
 }
 
@@ -90,7 +88,7 @@ impl Source {
             let source = self.clone();
             let session = tokio::task::spawn_blocking(move || source.session());
             // The task is lost only when the runtime stops.
-            let session = session.await.map_err(|_| Error::Timeout)??;
+            let session = session.await.map_err(|_| self.timed_out())??;
             match &**self {
                 Self::ApiServer { url, .. } => session.get(url).await,
                 Self::Discovery { issuer, .. } => {
@@ -103,7 +101,18 @@ impl Source {
             }
         };
         let downloaded = tokio::time::timeout(TIMEOUT, download).await;
-        downloaded.unwrap_or(Err(Error::Timeout))
+        downloaded.unwrap_or_else(|_| Err(self.timed_out()))
+    }
+
+    fn timed_out(&self) -> Error {
+        let via = match self {
+            Self::Discovery {
+                issuer, proxies, ..
+            } => protected_url(issuer).map(|url| proxies.via(&url)),
+            Self::ApiServer { .. } => None,
+        };
+        let via = via.unwrap_or_default();
+        Error::Timeout { via }
     }
 
     fn session(&self) -> Result<Session, Error> {
@@ -111,12 +120,14 @@ impl Source {
             Self::Discovery {
                 system_roots,
                 ca_file,
+                proxies,
                 ..
             } => {
                 let trusted = ca_file.as_deref().map(read_certificates).transpose()?;
                 Ok(Session::new(
                     system_roots.clone(),
                     trusted.unwrap_or_default(),
+                    proxies,
                     None,
                 ))
             }
@@ -128,6 +139,7 @@ impl Source {
                 Ok(Session::new(
                     RootCertStore::empty(),
                     trusted,
+                    &Proxies::default(),
                     Some(authorization),
                 ))
             }
@@ -137,27 +149,17 @@ impl Source {
 
 impl Session {
     fn new(
-        mut roots: RootCertStore,
+        roots: RootCertStore,
         trusted: Vec<CertificateDer<'static>>,
+        proxies: &Proxies,
         authorization: Option<HeaderValue>,
     ) -> Self {
-        roots.add_parsable_certificates(trusted.iter().cloned());
-        let provider = kelda_tls::provider();
-        let tls = ClientConfig::builder_with_provider(provider.clone())
-            .with_safe_default_protocol_versions()
-            .expect("ring supports the default versions");
-        let tls = match WebPkiServerVerifier::builder_with_provider(roots.into(), provider).build()
-        {
-            Ok(inner) => tls
-                .dangerous()
-                .with_custom_certificate_verifier(Arc::new(ServerVerifier { trusted, inner })),
-            // Without any CA, only an issuer on loopback works.
-            Err(_) => tls.with_root_certificates(RootCertStore::empty()),
-        };
-        let connector = HttpsConnectorBuilder::new().with_tls_config(tls.with_no_client_auth());
-        let connector = connector.https_or_http().enable_http1().build();
+        // Without any CA, only an issuer on loopback works.
+        let tls = kelda_outbound::trusting(roots, trusted).map(|it| it.with_no_client_auth());
+        let connector = Connector::new(tls, proxies);
         Self {
-            client: Client::builder(TokioExecutor::new()).build(connector),
+            client: Client::builder(TokioExecutor::new()).build(connector.clone()),
+            connector,
             authorization,
         }
     }
@@ -170,9 +172,12 @@ impl Session {
         if let Some(authorization) = &self.authorization {
             request = request.header(header::AUTHORIZATION, authorization);
         }
-        let request = request.body(Empty::new()).map_err(|it| failed(url, &it))?;
+        let via = &self.connector.via(url);
+        let request = request
+            .body(Empty::new())
+            .map_err(|it| failed(url, via, &it))?;
         let response = self.client.request(request).await;
-        let response = response.map_err(|it| failed(url, &it))?;
+        let response = response.map_err(|it| failed(url, via, &it))?;
         if response.status() != StatusCode::OK {
             let (url, status) = (url.to_string(), response.status());
             return Err(Error::Status { url, status });
@@ -181,7 +186,7 @@ impl Session {
         // Some servers write a character set there, so the header alone is no reason to refuse.
         let is_encoded = encoding.is_some();
         let body = Limited::new(response.into_body(), DOCUMENT_BYTES_MAX);
-        let body = body.collect().await.map_err(|it| failed(url, &*it))?;
+        let body = body.collect().await.map_err(|it| failed(url, via, &*it))?;
         let body = body.to_bytes();
         if is_encoded && !body.trim_ascii_start().starts_with(b"{") {
             return Err(Error::Encoded {
@@ -193,15 +198,16 @@ impl Session {
 }
 
 /// Only the innermost error says what happened.
-fn failed(url: &Uri, mut error: &(dyn StdError + 'static)) -> Error {
+fn failed(url: &Uri, via: &str, mut error: &(dyn StdError + 'static)) -> Error {
     if let Some(fault) = Fault::within(error) {
-        let url = url.to_string();
+        let url = format!("{url}{via}");
         return Error::Certificate { url, fault };
     }
     while let Some(source) = error.source() {
         error = source;
     }
-    let (url, cause) = (url.to_string(), error.to_string());
+    let via = if error.is::<ProxyError>() { "" } else { via };
+    let (url, cause) = (format!("{url}{via}"), error.to_string());
     Error::Transport { url, cause }
 }
 

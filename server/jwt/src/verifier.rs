@@ -2,8 +2,8 @@
 
 use std::{fmt, sync::Arc};
 
+use kelda_outbound::Proxies;
 use kelda_types::access::{find_issuer, is_same_issuer};
-use rustls::RootCertStore;
 use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
@@ -129,11 +129,15 @@ fn oidc(issuer: &str, config: &Config) -> Result<Issuer, ConfigError> {
 }
 
 fn discovered(rules: Rules, config: &Config) -> Result<Issuer, ConfigError> {
-    let mut system_roots = RootCertStore::empty();
-    system_roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    // Without TLS, a proxy could replace the keys.
+    let has_tls = protected_url(&rules.issuer).is_some_and(|it| it.scheme_str() == Some("https"));
     let source = Source::Discovery {
         issuer: rules.issuer.clone(),
-        system_roots,
+        system_roots: kelda_outbound::system_roots(),
+        proxies: match has_tls {
+            true => config.proxies.clone(),
+            false => Proxies::default(),
+        },
         ca_file: config.oidc_ca_file.clone(),
     };
     source.check().map_err(|error| ConfigError::CaFile {

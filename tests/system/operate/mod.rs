@@ -3,6 +3,7 @@
 mod collector;
 mod continued_traces;
 mod export;
+mod export_proxy;
 mod export_settings;
 mod metrics;
 mod peer_caps;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::{Extensions, Method, Request, Response, Uri};
 use http_body_util::BodyExt as _;
+use kelda_outbound::Proxies;
 use object_store::{
     ClientOptions,
     client::{
@@ -47,15 +48,22 @@ impl Expected {
 }
 
 impl Connector {
-    pub(super) fn new(timeout: Duration, metadata_host: Option<String>) -> Self {
+    pub(super) fn new(timeout: Duration, proxies: &Proxies) -> Self {
         let attempts_max = u32::MAX;
         Self {
-            transport: Arc::new(Transport::new(None)),
+            transport: Arc::new(Transport::new(None, proxies)),
             retry: Retry {
                 timeout,
                 attempts_max,
             },
+            metadata_host: None,
+        }
+    }
+
+    pub(super) fn with_metadata_host(self, metadata_host: Option<String>) -> Self {
+        Self {
             metadata_host,
+            ..self
         }
     }
 

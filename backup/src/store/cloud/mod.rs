@@ -12,13 +12,14 @@ use std::{collections::HashSet, error::Error as StdError, ops::Range, time::Dura
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
+use kelda_outbound::Proxies;
 use object_store::{
     GetOptions, GetResult, ObjectStore, PutOptions,
     list::{PaginatedListOptions, PaginatedListStore},
     path::Path,
 };
 
-use self::connector::{Body, Expected};
+use self::connector::{Body, Connector, Expected};
 use super::{
     Object, Service,
     bucket::{KEYS_MAX, Page, Query},
@@ -48,12 +49,14 @@ impl Bucket {
         name: &str,
         prefix: &str,
         timeout: Duration,
+        proxies: &Proxies,
         variables: impl Iterator<Item = (String, String)>,
     ) -> Result<Self, Error> {
         let environment = Environment::of(variables);
+        let connector = Connector::new(timeout, proxies);
         let (built, server) = match service {
-            Service::Azure => settings::azure(&environment, name, timeout)?,
-            _ => settings::google(&environment, name, timeout)?,
+            Service::Azure => settings::azure(&environment, name, connector)?,
+            _ => settings::google(&environment, name, connector)?,
         };
         let client = built.map_err(|error| Error::Store {
             action: "use the credentials for",

@@ -2,8 +2,6 @@
 //!
 //! It also panics on a value that makes no URL or header, so each one is checked here.
 
-use std::time::Duration;
-
 use object_store::{
     azure::{AzureConfigKey as Key, MicrosoftAzureBuilder},
     gcp::GoogleCloudStorageBuilder,
@@ -75,7 +73,7 @@ const AZURE: [Setting; 8] = [
 pub(super) fn google(
     environment: &Environment,
     bucket: &str,
-    timeout: Duration,
+    connector: Connector,
 ) -> Result<Built, Error> {
     let mut builder = GoogleCloudStorageBuilder::new().with_bucket_name(bucket);
     let endpoint = environment.variable(&["GOOGLE_BASE_URL"]);
@@ -112,7 +110,7 @@ pub(super) fn google(
         ));
     }
     let built = builder
-        .with_http_connector(Connector::new(timeout, metadata_host))
+        .with_http_connector(connector.with_metadata_host(metadata_host))
         .build();
     Ok((
         built.map(|it| Box::new(it) as _),
@@ -123,7 +121,7 @@ pub(super) fn google(
 pub(super) fn azure(
     environment: &Environment,
     container: &str,
-    timeout: Duration,
+    connector: Connector,
 ) -> Result<Built, Error> {
     let connection = environment.variable(&["AZURE_STORAGE_CONNECTION_STRING"]);
     // A connection string hides the variables of its fields, which may be of another account.
@@ -193,7 +191,7 @@ pub(super) fn azure(
         .with_account(account.unwrap_or_default())
         .with_endpoint(endpoint.clone())
         .with_credential_type(kind)
-        .with_http_connector(Connector::new(timeout, None))
+        .with_http_connector(connector)
         .build();
     Ok((built.map(|it| Box::new(it) as _), endpoint))
 }

@@ -1,6 +1,6 @@
 //! What the variables mean. Nothing here sends a request; `tests/system/cluster/backup/clouds.rs` does.
 
-use super::{connector::Connector, *};
+use super::*;
 
 /// The server, or the error.
 fn open(service: Service, variables: &str) -> String {
@@ -10,7 +10,14 @@ fn open(service: Service, variables: &str) -> String {
         .map(|it| it.split_once('=').unwrap());
     let pairs = pairs.chain([("HOME", home.path().to_str().unwrap())]);
     let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    match Bucket::open(service, "bucket", "", Duration::ZERO, pairs) {
+    match Bucket::open(
+        service,
+        "bucket",
+        "",
+        Duration::ZERO,
+        &Proxies::default(),
+        pairs,
+    ) {
         Ok(bucket) => bucket.server,
         Err(error) => error.to_string(),
     }
@@ -83,7 +90,9 @@ fn a_request_for_googles_metadata_goes_only_to_the_named_host() {
         http::Request::get("http://other.test/token?a=b").header("Metadata-Flavor", "Google");
     let request = request.body(()).unwrap();
     let destination = |host: Option<&str>| {
-        Connector::new(Duration::ZERO, host.map(str::to_owned)).destination(&request)
+        Connector::new(Duration::ZERO, &Proxies::default())
+            .with_metadata_host(host.map(str::to_owned))
+            .destination(&request)
     };
     assert_eq!(
         destination(Some("named.test:80")).unwrap(),

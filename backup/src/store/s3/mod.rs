@@ -29,6 +29,7 @@ use std::{
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use kelda_outbound::Proxies;
 use object_store::aws::AwsAuthorizer;
 
 pub(super) use self::fault::{Fault, Kind};
@@ -77,13 +78,14 @@ impl Bucket {
         name: &str,
         prefix: &str,
         timeout: Duration,
+        proxies: &Proxies,
         variables: impl Iterator<Item = (String, String)>,
     ) -> Result<Self, Error> {
         let mut settings = Settings::read(&Environment::read(variables)?, name)?;
         Ok(Self {
             prefix: prefix.to_owned(),
             credentials: settings.identity.take().map(Credentials::new),
-            transport: Transport::new(settings.ca_bundle.as_deref()),
+            transport: Transport::new(settings.ca_bundle.as_deref(), proxies),
             retry: Retry {
                 timeout,
                 attempts_max: settings.attempts_max,

@@ -6,7 +6,6 @@ use std::{
     io,
     path::Path,
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -15,19 +14,12 @@ use bytes::Bytes;
 use http::{Request, Response, header::ETAG};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
-    rt::{TokioExecutor, TokioIo},
-};
-use kelda_tls::ServerVerifier;
+use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use kelda_outbound::{Connector, Proxies, ProxyError};
 use rustls::{
     ClientConfig, InvalidMessage, RootCertStore,
-    client::WebPkiServerVerifier,
     pki_types::{CertificateDer, pem::PemObject as _},
 };
-use tokio::net::TcpStream;
-use tower::util::MapResponse;
 
 use super::{
     fault::{Fault, Kind},
@@ -41,10 +33,8 @@ const ERROR_BYTES_MAX: u64 = 64 << 10;
 /// S3 closes idle connections soon after.
 const IDLE_MAX: Duration = Duration::from_secs(15);
 
-type Socket = TokioIo<TcpStream>;
-type Connector = HttpsConnector<MapResponse<HttpConnector, fn(Socket) -> Socket>>;
-
 pub(in crate::store) struct Transport {
+    connector: Connector,
     pooled: Client<Connector, Upload>,
     /// For repeats: a gateway that has forgotten one idle connection has probably forgotten all.
     unpooled: Client<Connector, Upload>,
@@ -63,36 +53,20 @@ struct Upload {
 
 impl Transport {
     /// Trusts the certificates in the bundle, or otherwise those of `SSL_CERT_FILE` or the system.
-    pub(in crate::store) fn new(ca_bundle: Option<&Path>) -> Self {
-        let tls = ClientConfig::builder_with_provider(kelda_tls::provider())
-            .with_safe_default_protocol_versions()
-            .expect("ring has the default versions");
-        let (tls, no_roots) = match verifier(ca_bundle) {
-            Ok(it) => (
-                tls.dangerous()
-                    .with_custom_certificate_verifier(Arc::new(it)),
-                None,
-            ),
-            Err(why) => (
-                tls.with_root_certificates(RootCertStore::empty()),
-                Some(why),
-            ),
+    pub(in crate::store) fn new(ca_bundle: Option<&Path>, proxies: &Proxies) -> Self {
+        let (tls, no_roots) = match tls(ca_bundle) {
+            Ok(tls) => (Some(tls), None),
+            Err(why) => (None, Some(why)),
         };
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(tls.with_no_client_auth())
-            .https_or_http()
-            .enable_http1()
-            .wrap_connector(MapResponse::new(tcp, limit_unsent as fn(Socket) -> Socket));
+        let connector = Connector::new(tls, proxies);
         let mut clients = Client::builder(TokioExecutor::new());
         clients
             .http1_max_buf_size(2 * CHUNK_BYTES)
             .pool_idle_timeout(IDLE_MAX);
         Self {
             pooled: clients.build(connector.clone()),
-            unpooled: clients.pool_max_idle_per_host(0).build(connector),
+            unpooled: clients.pool_max_idle_per_host(0).build(connector.clone()),
+            connector,
             no_roots,
         }
     }
@@ -100,14 +74,18 @@ impl Transport {
     /// Returns only a success, with at most `bytes_max` in its body.
     pub(in crate::store) async fn send(
         &self,
-        request: Request<Bytes>,
+        mut request: Request<Bytes>,
         bytes_max: u64,
         attempt: &Attempt,
     ) -> Result<Response<Bytes>, Fault> {
         if let (Some(why), Some("https")) = (&self.no_roots, request.uri().scheme_str()) {
             return Err(Fault::new(Kind::Unsent, why));
         }
-        attempt.calls(request.uri().authority().map_or("", |it| it.as_str()));
+        let url = request.uri().clone();
+        let via = self.connector.via(&url);
+        let server = url.authority().map_or("", |it| it.as_str());
+        attempt.calls(&format!("{server}{via}"));
+        self.connector.authorize(&url, request.headers_mut());
         let client = if attempt.is_repeat {
             &self.unpooled
         } else {
@@ -118,7 +96,7 @@ impl Transport {
             rest,
             attempt: attempt.clone(),
         }));
-        let (mut head, mut body) = sent.await.map_err(|it| broken(&it))?.into_parts();
+        let (mut head, mut body) = sent.await.map_err(|it| broken(&it, &via))?.into_parts();
         // An error with status 200 has no tag.
         let is_object = head.status.is_success() && head.headers.contains_key(ETAG);
         attempt.moved();
@@ -137,46 +115,43 @@ impl Transport {
                 head.extensions.insert(Partial);
                 break;
             }
-            let frame = frame.map_err(|it| broken(&it))?;
+            let frame = frame.map_err(|it| broken(&it, &via))?;
             bytes.extend_from_slice(&frame.into_data().unwrap_or_default());
             attempt.moved();
         }
         let is_too_large = announced.max(bytes.len() as u64) > bytes_max;
         let response = Response::from_parts(head, Bytes::from(bytes));
         match Fault::of(&response) {
-            Some(fault) => Err(fault),
+            Some(mut fault) => {
+                // Only a proxy that reads the request can have made the response.
+                if self.connector.is_forwarded(&url) {
+                    fault.text += &via;
+                }
+                Err(fault)
+            }
             None if is_too_large => Err(Fault::new(Kind::TooLarge, "the response is too large")),
             None => Ok(response),
         }
     }
 }
 
-fn verifier(ca_bundle: Option<&Path>) -> Result<ServerVerifier, String> {
+fn tls(ca_bundle: Option<&Path>) -> Result<ClientConfig, String> {
     let trusted: Vec<CertificateDer<'static>> = match ca_bundle {
         Some(path) => CertificateDer::pem_file_iter(path)
             .and_then(Iterator::collect)
             .map_err(|error| format!("cannot read AWS_CA_BUNDLE {}: {error}", path.display()))?,
         None => rustls_native_certs::load_native_certs().certs,
     };
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(trusted.iter().cloned());
-    let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), kelda_tls::provider());
-    let inner = inner.build().map_err(|_| match ca_bundle {
+    let tls = kelda_outbound::trusting(RootCertStore::empty(), trusted);
+    let tls = tls.ok_or_else(|| match ca_bundle {
         Some(path) => format!("AWS_CA_BUNDLE {} has no certificate in PEM", path.display()),
         None => "no root certificates: install ca-certificates, or set SSL_CERT_FILE or AWS_CA_BUNDLE to a file that has some".to_owned(),
     })?;
-    Ok(ServerVerifier { trusted, inner })
-}
-
-/// The kernel would otherwise take megabytes at once. Bytes that are on their way do not count, so this costs no throughput.
-fn limit_unsent(socket: Socket) -> Socket {
-    #[cfg(target_os = "linux")]
-    let _ = socket2::SockRef::from(socket.inner()).set_tcp_notsent_lowat(2 * CHUNK_BYTES as u32);
-    socket
+    Ok(tls.with_no_client_auth())
 }
 
 /// The innermost error says what is wrong, such as a refused connection.
-fn broken(mut error: &(dyn Error + 'static)) -> Fault {
+fn broken(mut error: &(dyn Error + 'static), via: &str) -> Fault {
     loop {
         // The source of an I/O error skips the error that it wraps.
         let wrapped = error
@@ -188,6 +163,12 @@ fn broken(mut error: &(dyn Error + 'static)) -> Fault {
             (None, None) => break,
         }
     }
+    if let Some(error) = error.downcast_ref::<ProxyError>() {
+        return match error.is_refusal {
+            true => Fault::new(Kind::Unsent, error),
+            false => Fault::passing(error),
+        };
+    }
     let advice = match error.downcast_ref::<rustls::Error>() {
         Some(rustls::Error::InvalidCertificate(_)) => {
             "AWS_CA_BUNDLE or SSL_CERT_FILE must have a valid certificate for this host, or its CA"
@@ -196,9 +177,9 @@ fn broken(mut error: &(dyn Error + 'static)) -> Fault {
             "the server does not speak TLS, so its endpoint may need http://"
         }
         Some(rustls::Error::PeerIncompatible(_)) => "the server must support TLS 1.2 or 1.3",
-        _ => return Fault::passing(error),
+        _ => return Fault::passing(format!("{error}{via}")),
     };
-    Fault::new(Kind::Unsent, format!("{error}: {advice}"))
+    Fault::new(Kind::Unsent, format!("{error}{via}: {advice}"))
 }
 
 impl Body for Upload {

@@ -4,6 +4,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use kelda_outbound::Proxies;
 use kelda_tier::{Listed, Store, StoreError};
 use tokio::{
     sync::Mutex,
@@ -28,15 +29,17 @@ pub(super) struct BucketTier {
     service: Service,
     name: String,
     prefix: String,
+    proxies: Proxies,
     opened: Mutex<Option<(Arc<Bucket>, Instant)>>,
 }
 
 impl BucketTier {
-    pub(super) fn new(service: Service, name: &str, prefix: &str) -> Self {
+    pub(super) fn new(service: Service, name: &str, prefix: &str, proxies: &Proxies) -> Self {
         Self {
             service,
             name: name.to_owned(),
             prefix: prefix.to_owned(),
+            proxies: proxies.clone(),
             opened: Mutex::default(),
         }
     }
@@ -60,7 +63,8 @@ impl BucketTier {
             return Ok(Arc::clone(bucket));
         }
         let (service, name, prefix) = (self.service, self.name.clone(), self.prefix.clone());
-        let open = move || Bucket::open(service, &name, &prefix, TIMEOUT).map(Arc::new);
+        let proxies = self.proxies.clone();
+        let open = move || Bucket::open(service, &name, &prefix, TIMEOUT, &proxies).map(Arc::new);
         let bucket = task::blocking(open).await.map_err(|it| it.to_string())?;
         *opened = Some((Arc::clone(&bucket), Instant::now()));
         Ok(bucket)

@@ -10,6 +10,7 @@ mod tests;
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use kelda_outbound::Proxies;
 use kelda_tier::{Store, StoreError};
 
 use self::{bucket::BucketTier, directory::DirectoryTier};
@@ -19,14 +20,14 @@ use super::Location;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The store at a location. This neither touches the location nor looks for credentials.
-pub fn open_tier(location: &Location) -> Arc<dyn Store> {
+pub fn open_tier(location: &Location, proxies: &Proxies) -> Arc<dyn Store> {
     match location {
         Location::Directory(root) => Arc::new(DirectoryTier::new(root)),
         Location::Bucket {
             service,
             name,
             prefix,
-        } => Arc::new(BucketTier::new(*service, name, prefix)),
+        } => Arc::new(BucketTier::new(*service, name, prefix, proxies)),
     }
 }
 

@@ -8,6 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use kelda_outbound::Proxies;
 use kelda_tier::{Store, StoreError, names::LABEL};
 
 use crate::{Error, Location, format::names::manifest, open_tier};
@@ -18,7 +19,7 @@ fn content() -> Bytes {
 
 async fn store_with(root: &Path, names: &[&str]) -> Arc<dyn Store> {
     fs::create_dir_all(root).unwrap();
-    let store = open_tier(&Location::Directory(root.to_owned()));
+    let store = open_tier(&Location::Directory(root.to_owned()), &Proxies::default());
     for name in names {
         store.put(name, content()).await.unwrap();
     }
@@ -64,7 +65,10 @@ async fn no_temporary_file_and_no_empty_folder_stays() {
 async fn a_missing_mount_is_no_missing_object_and_gets_no_records() {
     let root = tempfile::tempdir().unwrap();
     for path in [root.path().to_owned(), root.path().join("absent")] {
-        let (store, name) = (open_tier(&Location::Directory(path)), "c/1/0/a");
+        let (store, name) = (
+            open_tier(&Location::Directory(path), &Proxies::default()),
+            "c/1/0/a",
+        );
         let errors = [
             store.put(name, content()).await.err(),
             store.get(name, 0..1).await.err(),
@@ -91,8 +95,11 @@ async fn backups_and_a_tier_find_each_other_unless_they_are_side_by_side() {
         let store = store_with(&root.path().join(tier), &[LABEL]).await;
         assert_eq!(store.find_backups().await, Ok(None));
         let path = root.path().join(backups);
-        let opened =
-            crate::Store::open_or_create(&Location::Directory(path.clone()), Duration::ZERO);
+        let opened = crate::Store::open_or_create(
+            &Location::Directory(path.clone()),
+            Duration::ZERO,
+            &Proxies::default(),
+        );
         assert_eq!(
             matches!(opened, Err(Error::SharedWithTier { .. })),
             is_shared

@@ -17,6 +17,7 @@ use kelda_client::{Client, Options};
 
 use crate::{
     client::ClientOptions,
+    commands::options::ProxyOption,
     failure::{Exit, Failure},
     output::write_stderr,
     parse::{duration::duration, size::size},
@@ -44,6 +45,8 @@ struct StoreOptions {
     /// How long to wait for a bucket that is silent or failing
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = duration)]
     store_timeout: Duration,
+    #[command(flatten)]
+    proxy: ProxyOption,
 }
 
 #[derive(Debug, Args)]
@@ -67,11 +70,16 @@ impl Backup {
 
 impl StoreOptions {
     fn open(&self) -> Result<Store, Failure> {
-        Ok(Store::open(&self.location, self.store_timeout)?.with_warnings(warn))
+        let proxies = self.proxy.proxies()?;
+        Ok(Store::open(&self.location, self.store_timeout, &proxies)?.with_warnings(warn))
     }
 
     fn open_or_create(&self) -> Result<Store, Failure> {
-        Ok(Store::open_or_create(&self.location, self.store_timeout)?.with_warnings(warn))
+        let proxies = self.proxy.proxies()?;
+        Ok(
+            Store::open_or_create(&self.location, self.store_timeout, &proxies)?
+                .with_warnings(warn),
+        )
     }
 }
 

@@ -58,13 +58,14 @@ pub(crate) fn load(file: Option<&Path>, flags: &config::Flags) -> Result<Config,
         write_stderr(&format!("warning: {warning}"));
     }
     let mut config = loaded.config;
+    let proxies = config.proxies()?;
     if let Some(text) = config.tier.named_location() {
         // The message leaves the text out, since a wrong one may have a key in it.
         let location = Location::of_tier(text).map_err(|cause| {
             Failure::new(Exit::Usage, format!("configuration: --tier: {cause}"))
         })?;
         config.tier.store = Some(TierStore {
-            store: open_tier(&location),
+            store: open_tier(&location, &proxies),
             location: location.to_string(),
             directory: location.directory().map(Path::to_owned),
         });

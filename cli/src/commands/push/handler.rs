@@ -279,7 +279,7 @@ impl Handler {
     /// The status and the start of the body, for the log and the dead letter.
     fn detail(&self, response: &Response<Vec<u8>>, credentials: &Credentials) -> String {
         let status = response.status();
-        let mut text = format!("HTTP {}", status.as_u16());
+        let mut text = format!("HTTP {}{}", status.as_u16(), self.receiver.via);
         if let Some(location) = header(response, &LOCATION).filter(|_| status.is_redirection()) {
             text.push_str(&format!(" to {location}, which is not followed"));
         }

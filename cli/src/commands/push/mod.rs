@@ -28,7 +28,7 @@ use crate::{
     commands::{
         consume::decoder::{Decoder, ValueOptions},
         group::{Mode, QueueOptions},
-        options::filter,
+        options::{ProxyOption, filter},
         worker::{Attempts, Control, Membership, Work, Worker},
     },
     failure::Failure,
@@ -78,6 +78,8 @@ pub(crate) struct Push {
     /// Trust the CAs, or the self-signed certificate, in this PEM file instead of the system's CAs
     #[arg(long, value_name = "FILE")]
     receiver_ca_file: Option<PathBuf>,
+    #[command(flatten)]
+    proxy: ProxyOption,
     /// queue-by-key keeps the records of each key in order; log is not possible [default: as the queue does; queue for a new one]
     #[arg(long, value_enum, ignore_case = true, hide_possible_values = true)]
     mode: Option<Mode>,
@@ -126,6 +128,7 @@ impl Push {
             &self.to,
             self.receiver_ca_file.as_deref(),
             self.request_timeout,
+            &self.proxy.proxies()?,
         )?;
         let credentials = Reloaded::new(self.credentials.clone())?;
         self.warn(&receiver, &credentials);

@@ -2,17 +2,11 @@
 //!
 //! It keeps its own connections, because the worker must know whether a request has left, and whether its connection was an old one.
 
-use std::{
-    error::Error as StdError,
-    iter,
-    path::Path,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{error::Error as StdError, fmt::Display, iter, path::Path, sync::Mutex, time::Duration};
 
 use bytes::Bytes;
 use http::{
-    HeaderMap, HeaderValue, Method, Request, Response, Uri,
+    HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri,
     header::{ACCEPT_ENCODING, CONTENT_LENGTH, HOST, USER_AGENT},
 };
 use http_body_util::{BodyExt as _, Full};
@@ -20,15 +14,14 @@ use hyper::{
     body::Incoming,
     client::conn::http1::{self, SendRequest},
 };
-use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use kelda_client::Tls;
-use rustls::{CertificateError, pki_types::ServerName};
+use kelda_outbound::{Connector, Proxies};
+use kelda_tls::tls_error;
+use rustls::{CertificateError, ClientConfig, pki_types::ServerName};
 use tokio::{
-    io::{AsyncRead, AsyncWrite},
     task::JoinSet,
     time::{Instant, timeout_at},
 };
-use tokio_rustls::TlsConnector;
 use tower_service::Service as _;
 use url::{Position, Url};
 
@@ -47,7 +40,9 @@ pub(super) struct Receiver {
     pub(super) origin: Uri,
     host: HeaderValue,
     target: Uri,
-    tls: Option<(TlsConnector, ServerName<'static>)>,
+    connector: Connector,
+    /// Names the proxy at the end of a message, if there is one.
+    pub(super) via: String,
     time_limit: Duration,
     /// At most one for each request that has run at the same time.
     idle: Mutex<Vec<(Connection, Instant)>>,
@@ -73,6 +68,7 @@ impl Receiver {
         url: &str,
         ca_file: Option<&Path>,
         time_limit: Duration,
+        proxies: &Proxies,
     ) -> Result<Self, Failure> {
         let invalid =
             || Failure::usage("--to takes an http or https URL, such as https://example.com/hooks");
@@ -96,17 +92,23 @@ impl Receiver {
             }
             _ => {
                 let host = origin.host().unwrap_or_default().trim_matches(['[', ']']);
-                let name = ServerName::try_from(host.to_owned()).map_err(|_| invalid())?;
-                Some((connector(ca_file)?, name))
+                ServerName::try_from(host).map_err(|_| invalid())?;
+                Some(tls_config(ca_file)?)
             }
+        };
+        let connector = Connector::new(tls, proxies);
+        let target = match connector.is_forwarded(&origin) {
+            true => &url[..Position::AfterQuery],
+            false => &url[Position::BeforePath..Position::AfterQuery],
         };
         Ok(Self {
             host: HeaderValue::from_str(&url[Position::BeforeHost..Position::BeforePath])
                 .map_err(|_| invalid())?,
-            target: uri(&url[Position::BeforePath..Position::AfterQuery])?,
+            target: uri(target)?,
+            via: connector.via(&origin),
             origin,
             url,
-            tls,
+            connector,
             time_limit,
             idle: Mutex::default(),
         })
@@ -115,7 +117,8 @@ impl Receiver {
     /// Whether others on a network can read the requests.
     pub(super) fn is_exposed(&self) -> bool {
         let host = self.origin.host().unwrap_or_default();
-        self.tls.is_none() && !page::is_loopback(&format!("{host}:80"))
+        let is_local = page::is_loopback(&format!("{host}:80")) && self.via.is_empty();
+        self.url.scheme() == "http" && !is_local
     }
 
     /// The parts of the URL that may be secret.
@@ -141,25 +144,34 @@ impl Receiver {
                 None => match timeout_at(deadline, Box::pin(self.connect())).await {
                     Ok(connected) => connected.map_err(Fault::Unreachable)?,
                     // The old connection has used up the time.
-                    Err(_) if has_left => return Err(unanswered(limit)),
+                    Err(_) if has_left => return Err(self.unanswered(format!(" within {limit:?}"))),
                     Err(_) => {
                         return Err(Fault::Unreachable(format!(
-                            "no connection within {limit:?}"
+                            "no connection{} within {limit:?}",
+                            self.via
                         )));
                     }
                 },
             };
             let sent = connection.sender.send_request(self.request(headers, body));
             match timeout_at(deadline, sent).await {
+                Ok(Ok(response)) if self.is_refused_by_proxy(response.status()) => {
+                    let cause = format!("status {}{}", response.status(), self.via);
+                    return Err(Fault::Unreachable(cause));
+                }
                 Ok(Ok(response)) => return Ok(self.read(response, connection, deadline).await),
                 // A server may close an idle connection just as a request leaves. The id makes the repeat safe.
                 Ok(Err(error)) if is_old && !error.is_parse() => has_left = true,
-                Ok(Err(error)) => {
-                    return Err(Fault::Unanswered(format!("no response: {}", cause(&error))));
-                }
-                Err(_) => return Err(unanswered(limit)),
+                Ok(Err(error)) => return Err(self.unanswered(format!(": {}", cause(&error)))),
+                Err(_) => return Err(self.unanswered(format!(" within {limit:?}"))),
             }
         }
+    }
+
+    /// The proxy has not passed the request on, so it must not cost an attempt.
+    fn is_refused_by_proxy(&self, status: StatusCode) -> bool {
+        status == StatusCode::PROXY_AUTHENTICATION_REQUIRED
+            && self.connector.is_forwarded(&self.origin)
     }
 
     fn take_idle(&self) -> Option<Connection> {
@@ -169,17 +181,22 @@ impl Receiver {
     }
 
     async fn connect(&self) -> Result<Connection, String> {
-        // Unlike a plain socket, it does not wait for an IPv6 address that is silent.
-        let mut connector = HttpConnector::new();
-        connector.enforce_http(false);
-        connector.set_nodelay(true);
-        let stream = connector.call(self.origin.clone()).await;
-        let stream = stream.map_err(|it| cause(&it))?.into_inner();
-        let Some((tls, name)) = &self.tls else {
-            return Connection::open(stream).await;
-        };
-        let stream = tls.connect(name.clone(), stream).await;
-        Connection::open(stream.map_err(|it| handshake_cause(&it))?).await
+        let stream = self.connector.clone().call(self.origin.clone()).await;
+        let stream = stream.map_err(|error| match error.downcast_ref() {
+            Some(error) => handshake_cause(error) + &self.via,
+            None => cause(&*error),
+        })?;
+        let (sender, connection) = http1::handshake(stream).await.map_err(|it| cause(&it))?;
+        let mut task = JoinSet::new();
+        task.spawn(connection);
+        Ok(Connection {
+            sender,
+            _task: task,
+        })
+    }
+
+    fn unanswered(&self, how: impl Display) -> Fault {
+        Fault::Unanswered(format!("no response{}{how}", self.via))
     }
 
     fn request(&self, headers: &HeaderMap, body: &Bytes) -> Request<Full<Bytes>> {
@@ -195,6 +212,7 @@ impl Receiver {
         all.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         // hyper leaves it out for an empty body, and some servers refuse such a POST.
         all.insert(CONTENT_LENGTH, body.len().into());
+        self.connector.authorize(&self.origin, all);
         all.extend(headers.clone());
         request
     }
@@ -226,37 +244,17 @@ impl Receiver {
     }
 }
 
-impl Connection {
-    async fn open(
-        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    ) -> Result<Self, String> {
-        let opened = http1::handshake(TokioIo::new(stream)).await;
-        let (sender, connection) = opened.map_err(|it| cause(&it))?;
-        let mut task = JoinSet::new();
-        task.spawn(connection);
-        Ok(Self {
-            sender,
-            _task: task,
-        })
-    }
-}
-
-fn connector(ca_file: Option<&Path>) -> Result<TlsConnector, Failure> {
+fn tls_config(ca_file: Option<&Path>) -> Result<ClientConfig, Failure> {
     let settings = Tls {
         ca_file: ca_file.map(Path::to_owned),
         ..Tls::default()
     };
-    let config = tls::config(&settings).map_err(|failure| match ca_file {
+    tls::config(&settings).map_err(|failure| match ca_file {
         Some(_) => failure.context("--receiver-ca-file"),
         None => Failure::failed(
             "this machine trusts no CA: install its CA certificates, or give --receiver-ca-file",
         ),
-    })?;
-    Ok(Arc::new(config).into())
-}
-
-fn unanswered(limit: Duration) -> Fault {
-    Fault::Unanswered(format!("no response within {limit:?}"))
+    })
 }
 
 /// The innermost cause says most.
@@ -268,7 +266,7 @@ fn cause(error: &(dyn StdError + 'static)) -> String {
 fn handshake_cause(error: &std::io::Error) -> String {
     use CertificateError as Certificate;
     use rustls::Error::{InvalidCertificate, InvalidMessage};
-    let cause = match error.get_ref().and_then(|it| it.downcast_ref()) {
+    let cause = match tls_error(error) {
         // `Other` stands for a self-signed certificate that is marked as a CA.
         Some(InvalidCertificate(
             Certificate::UnknownIssuer | Certificate::BadSignature | Certificate::Other(_),

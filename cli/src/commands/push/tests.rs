@@ -2,6 +2,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
+use kelda_outbound::Proxies;
 use kelda_proto::v1::{Header, LogRecord};
 use proptest::{collection::vec, prelude::*, sample::select};
 use prost_types::Timestamp;
@@ -183,10 +184,18 @@ fn a_url_is_plain_http_or_https_and_no_error_quotes_it() {
         "http://a:private@localhost/",
         "http://",
     ] {
-        let failure = Receiver::new(url, None, SECOND).err().unwrap();
+        let failure = Receiver::new(url, None, SECOND, &Proxies::default())
+            .err()
+            .unwrap();
         assert!(!failure.to_string().contains("private"), "{url}");
     }
-    let receiver = Receiver::new("HTTP://[::1]:81/a b?key=private#c", None, SECOND).unwrap();
+    let receiver = Receiver::new(
+        "HTTP://[::1]:81/a b?key=private#c",
+        None,
+        SECOND,
+        &Proxies::default(),
+    )
+    .unwrap();
     assert_eq!(receiver.origin.to_string(), "http://[::1]:81/");
     assert_eq!(
         Vec::from_iter(receiver.secret_values()),

@@ -1,6 +1,7 @@
 //! `kelda push`: what a receiver gets.
 
 mod failures;
+mod proxy;
 mod receiver;
 
 use std::{sync::Arc, time::Duration};

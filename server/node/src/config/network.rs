@@ -1,9 +1,21 @@
-//! Addresses to listen on, and origins of web pages.
+//! Addresses to listen on, origins of web pages, and proxies.
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use super::text::clean;
+use kelda_outbound::Proxies;
+
+use super::{Config, Error, text::clean};
 use crate::types::Address;
+
+impl Config {
+    /// The proxies of the process's variables with `--use-env-proxy`, and otherwise none.
+    ///
+    /// # Errors
+    /// If a variable names no HTTP proxy.
+    pub fn proxies(&self) -> Result<Proxies, Error> {
+        Proxies::from_env(self.use_env_proxy).map_err(|error| Error(vec![error.to_string()]))
+    }
+}
 
 /// Reads an IP address, with or without brackets, or `localhost`.
 pub(super) fn ip(typed: &str) -> Result<IpAddr, String> {

@@ -6,6 +6,7 @@ use std::{
 };
 
 use clap::ValueEnum;
+use kelda_outbound::Proxies;
 use kelda_tls::peer::Key;
 
 use super::{
@@ -98,7 +99,7 @@ impl Config {
     }
 
     /// The issuers of JWTs, if there are any.
-    pub(crate) fn jwt(&self) -> Option<kelda_jwt::Config> {
+    pub(crate) fn jwt(&self, proxies: Proxies) -> Option<kelda_jwt::Config> {
         let or =
             |given: &Option<String>, default: &str| given.as_deref().unwrap_or(default).to_owned();
         let account_dir = self.kubernetes_account_dir.clone();
@@ -112,6 +113,7 @@ impl Config {
             oidc_audience: or(&self.oidc_audience, ""),
             oidc_groups_claim: or(&self.oidc_groups_claim, "groups"),
             oidc_ca_file: self.oidc_ca_file.clone(),
+            proxies,
             kubernetes,
             cache_dir: (!self.ephemeral).then(|| self.first_dir().to_owned()),
         })

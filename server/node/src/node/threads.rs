@@ -42,7 +42,7 @@ impl Threads {
             background: start("background")?,
             pulse: start("pulse")?,
             tier: tier.transpose()?,
-            export: Export::start(config.otlp()?, &config.node_id, VERSION)?,
+            export: Export::start(config.otlp()?, config.proxies()?, &config.node_id, VERSION)?,
             owner: Arc::default(),
         })
     }

@@ -18,6 +18,7 @@ mod variables;
 
 use std::{io, sync::Arc, time::Duration};
 
+use kelda_outbound::Proxies;
 use opentelemetry::Context;
 use opentelemetry_sdk::{
     error::OTelSdkResult,
@@ -50,6 +51,7 @@ pub struct Error(#[from] io::Error);
 pub struct Export {
     pub(super) root: Trace,
     resource: Arc<NodeResource>,
+    proxies: Proxies,
     reader: Option<Reader>,
     outcomes: Arc<Outcomes>,
     ending: CancellationToken,

@@ -9,7 +9,7 @@ const SHIPPED: [&str; 6] = [
 ];
 
 /// The sources of the server's crates.
-const SERVER: [&str; 14] = [
+const SERVER: [&str; 15] = [
     "server/admission",
     "server/broker",
     "server/consensus",
@@ -19,6 +19,7 @@ const SERVER: [&str; 14] = [
     "server/kafka",
     "server/machine",
     "server/node",
+    "server/outbound",
     "server/salvage",
     "server/storage",
     "server/telemetry",
@@ -30,11 +31,12 @@ const SERVER: [&str; 14] = [
 const LINES_MAX: usize = 500;
 
 /// Names of libraries, as their paths start, and where they may be used. A name stands for all that start with it.
-const HOMES: [(&str, &[&str]); 20] = [
+const HOMES: [(&str, &[&str]); 21] = [
     ("jsonwebtoken", &["server/jwt"]),
     ("openraft", &["server/consensus/src"]),
     ("redb", &["server/storage"]),
     ("object_store", &["backup/src/store"]),
+    ("hyper_rustls", &["server/outbound"]),
     ("memberlist", &["server/gossip"]),
     (
         "opentelemetry",

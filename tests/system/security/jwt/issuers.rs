@@ -4,9 +4,11 @@ use std::{fs, sync::Arc, time::Instant};
 
 use futures::future::join_all;
 use kelda_jwt::{Config, Kubernetes, Refusal, Verified, Verifier};
+use kelda_outbound::Proxies;
 use rustls::pki_types::PrivateKeyDer;
 use serde_json::json;
 use support::{
+    forward_proxy::ForwardProxy,
     issuer::{AUDIENCE, Issuer, now_s},
     wait::{eventually, soon},
 };
@@ -191,6 +193,34 @@ async fn an_issuer_needs_a_trusted_certificate_and_the_ca_file_is_read_again() {
     let utf16 = from_windows.encode_utf16().flat_map(u16::to_le_bytes);
     fs::write(&file, Vec::from_iter(utf16)).unwrap();
     accepted(&verifier, &token).await;
+}
+
+#[tokio::test]
+async fn only_an_issuer_with_tls_is_reached_through_a_proxy() {
+    let ((secure, certificate), plain) = (secure_issuer().await, Issuer::start().await);
+    let (proxy, file) = (
+        ForwardProxy::start(),
+        tempfile::NamedTempFile::new().unwrap(),
+    );
+    fs::write(&file, certificate).unwrap();
+    let variables = [
+        proxy.variables("HTTPS_PROXY"),
+        proxy.variables("HTTP_PROXY"),
+    ]
+    .concat();
+    let look_up = |name: &str| Some(variables.iter().find(|it| it.0 == name)?.1.clone());
+    let verifier = start(&Config {
+        oidc_ca_file: Some(file.path().to_owned()),
+        proxies: Proxies::read(look_up).unwrap(),
+        ..config(&[&secure, &plain])
+    });
+    accepted(&verifier, &secure.token("ada")).await;
+    accepted(&verifier, &plain.token("ada")).await;
+    let mut requests = proxy.take();
+    requests.dedup();
+    let connect = secure.url().replace("https://", "CONNECT ") + " HTTP/1.1";
+    assert_eq!(requests, [connect]);
+    assert!(!secure.requests().concat().contains("Basic"));
 }
 
 #[tokio::test]

@@ -22,6 +22,7 @@ use kelda_server::{
 use crate::{
     commands::{
         confirm::confirmed,
+        options::ProxyOption,
         storage::{self, Progress},
     },
     failure::{Exit, Failure},
@@ -62,6 +63,8 @@ pub(crate) struct Recover {
     /// Leave the objects of tiered topics unread, and trust that they are sound
     #[arg(long)]
     skip_tier: bool,
+    #[command(flatten)]
+    proxy: ProxyOption,
     /// Only show what may be lost
     #[arg(long)]
     dry_run: bool,
@@ -76,13 +79,14 @@ impl Recover {
     pub(super) fn run(self) -> Result<(), Failure> {
         self.to.as_deref().map_or(Ok(()), Recovery::check_target)?;
         let nodes: Vec<_> = self.directories.iter().map(|it| split(it)).collect();
+        let proxies = self.proxy.proxies()?;
         let progress = Progress::start();
         let tier = match &self.tier {
             Some(location) if self.skip_tier && nodes.is_empty() => {
-                Tier::new(open_tier(location))?.unverified()
+                Tier::new(open_tier(location, &proxies))?.unverified()
             }
             _ if self.skip_tier => Tier::skipped(),
-            Some(location) => Tier::new(open_tier(location))?,
+            Some(location) => Tier::new(open_tier(location, &proxies))?,
             None => Tier::default(),
         };
         let (name, now_ms) = (self.node_id.clone(), clock::now_ms());

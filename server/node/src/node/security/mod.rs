@@ -63,7 +63,11 @@ impl Secrets {
                 .map(|it| rpc::Tls::for_clients(mode, it.acceptor.clone())),
             certificates,
             admin_hashes: admin_hashes.transpose()?,
-            verifier: config.jwt().as_ref().map(Verifier::new).transpose()?,
+            verifier: config
+                .jwt(config.proxies()?)
+                .as_ref()
+                .map(Verifier::new)
+                .transpose()?,
         })
     }
 

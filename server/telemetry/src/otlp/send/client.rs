@@ -6,11 +6,11 @@ use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use http::{HeaderValue, Method, Request, header::USER_AGENT};
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
-use hyper_rustls::HttpsConnector;
 use hyper_util::{
-    client::legacy::{self, connect::HttpConnector},
+    client::legacy,
     rt::{TokioExecutor, TokioTimer},
 };
+use kelda_outbound::{Connector, Proxies};
 
 use super::{
     response::{self, Failure, PartialSuccess, RESPONSE_BYTES_MAX},
@@ -26,20 +26,25 @@ const REASON_CHARS_MAX: usize = 500;
 const SECRET_BYTES_MIN: usize = 4;
 const AGENT: &str = concat!("kelda/", env!("CARGO_PKG_VERSION"));
 
-type Pool = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+struct Pool {
+    client: legacy::Client<Connector, Full<Bytes>>,
+    connector: Connector,
+}
 
 /// Calls one collector. It has no timer between calls.
 pub(super) struct Client {
     collector: Collector,
+    proxies: Proxies,
     /// Only a call that got its response puts it back. So a dead connection is not used again, and renewed certificates
     /// are read.
     pool: Option<Pool>,
 }
 
 impl Client {
-    pub(super) fn new(collector: Collector) -> Self {
+    pub(super) fn new(collector: Collector, proxies: Proxies) -> Self {
         Self {
             collector,
+            proxies,
             pool: None,
         }
     }
@@ -77,13 +82,17 @@ impl Client {
                 .map_err(|it| Failure::transient(it.to_string()))?,
         };
         let protocol = self.collector.protocol;
-        let response = pool.request(self.request(body)).await.map_err(|error| {
-            let failure = Failure::transient(causes(&error));
-            match error.is_connect() {
-                true => failure,
-                false => failure.with_advice(protocol),
-            }
-        })?;
+        let response = pool
+            .client
+            .request(self.request(body, &pool.connector))
+            .await
+            .map_err(|error| {
+                let failure = Failure::transient(causes(&error));
+                match error.is_connect() {
+                    true => failure,
+                    false => failure.with_advice(protocol),
+                }
+            })?;
         let (mut head, body) = response.into_parts();
         let body = match Limited::new(body, RESPONSE_BYTES_MAX).collect().await {
             Ok(body) => body,
@@ -103,7 +112,7 @@ impl Client {
         }
     }
 
-    /// A reason that may be logged. A collector may quote the credentials that it refuses, with or without their scheme.
+    /// A reason that may be logged, with the proxy. A collector may quote the credentials that it refuses, with or without their scheme.
     pub(super) fn redacted(&self, reason: &str) -> String {
         let values = self.collector.headers.values();
         let values = values.filter_map(|it| str::from_utf8(it.as_bytes()).ok());
@@ -115,24 +124,26 @@ impl Client {
         secrets.sort_unstable_by_key(|it| Reverse(it.len()));
         let hide = |text: String, secret: &str| text.replace(secret, "…");
         let reason = secrets.into_iter().fold(reason.to_owned(), hide);
-        reason.chars().take(REASON_CHARS_MAX).collect()
+        let reason = String::from_iter(reason.chars().take(REASON_CHARS_MAX));
+        reason + &self.proxies.via(&self.collector.url)
     }
 
     fn new_pool(&self) -> Result<Pool, tls::Error> {
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        // It is divided among the addresses of a name, so that a dead one does not hide the others.
-        tcp.set_connect_timeout(Some(self.collector.timeout));
-        let connector = HttpsConnector::from((tcp, tls::config(&self.collector)?));
-        Ok(legacy::Client::builder(TokioExecutor::new())
+        let is_grpc = self.collector.protocol == Protocol::Grpc;
+        let mut connector = Connector::new(tls::config(&self.collector)?, &self.proxies)
+            .with_connect_timeout(self.collector.timeout);
+        if is_grpc {
+            connector = connector.http2_only();
+        }
+        let client = legacy::Client::builder(TokioExecutor::new())
             .timer(TokioTimer::new())
-            .http2_only(self.collector.protocol == Protocol::Grpc)
+            .http2_only(is_grpc)
             .http2_keep_alive_interval(PING_AFTER)
-            .build(connector))
+            .build(connector.clone());
+        Ok(Pool { client, connector })
     }
 
-    fn request(&self, body: Bytes) -> Request<Full<Bytes>> {
+    fn request(&self, body: Bytes, connector: &Connector) -> Request<Full<Bytes>> {
         let mut headers = self.collector.headers.clone();
         headers
             .entry(USER_AGENT)
@@ -153,6 +164,7 @@ impl Client {
         if self.collector.gzip {
             set(encoding, "gzip");
         }
+        connector.authorize(&self.collector.url, &mut headers);
         let mut request = Request::new(Full::new(body));
         *request.method_mut() = Method::POST;
         *request.uri_mut() = self.collector.url.clone();

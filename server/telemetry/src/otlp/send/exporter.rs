@@ -35,7 +35,7 @@ impl Exporter {
             resource: Arc::clone(&export.resource),
             ending: export.ending.clone(),
             signal: collector.signal,
-            client: Client::new(collector),
+            client: Client::new(collector, export.proxies.clone()),
             timeout,
             outcomes: Arc::clone(&export.outcomes),
         }

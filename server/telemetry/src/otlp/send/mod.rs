@@ -11,6 +11,7 @@ mod tls;
 
 use std::sync::Arc;
 
+use kelda_outbound::Proxies;
 use opentelemetry::trace::TracerProvider as _;
 use opentelemetry_proto::{
     tonic::collector::{logs::v1::ExportLogsServiceRequest, trace::v1::ExportTraceServiceRequest},
@@ -49,6 +50,7 @@ impl Export {
     /// If there is no thread.
     pub fn start(
         settings: Settings,
+        proxies: Proxies,
         node: &str,
         version: &'static str,
     ) -> Result<Option<Self>, Error> {
@@ -64,6 +66,7 @@ impl Export {
         let mut export = Self {
             root: Trace::NONE,
             resource: Arc::new(NodeResource::new(node, version, settings.attributes)),
+            proxies,
             reader: None,
             outcomes: Arc::default(),
             ending: CancellationToken::new(),

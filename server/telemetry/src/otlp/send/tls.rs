@@ -1,13 +1,10 @@
 //! TLS towards a collector. A file that cannot be used fails the export: there is no fallback to weaker settings.
 
-use std::sync::Arc;
-
-use hyper_rustls::ConfigBuilderExt as _;
-use kelda_tls::{Invalid, ServerVerifier, pem};
+use kelda_tls::{Invalid, pem};
 use kelda_types::parse::text::decode;
-use rustls::{ClientConfig, RootCertStore, client::WebPkiServerVerifier, crypto::ring};
+use rustls::{ClientConfig, RootCertStore};
 
-use crate::otlp::collector::{Collector, PemFile, Protocol};
+use crate::otlp::collector::{Collector, PemFile};
 
 /// None of them repeats a value or the content of a file, since either may be a key.
 #[derive(Debug, thiserror::Error)]
@@ -29,34 +26,22 @@ pub(super) enum Error {
 }
 
 /// Reads no file for a collector without TLS.
-pub(super) fn config(collector: &Collector) -> Result<ClientConfig, Error> {
-    #[expect(
-        deprecated,
-        reason = "ring lacks post-quantum algorithms, but is a much smaller build than aws-lc"
-    )]
-    let provider = Arc::new(ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-        .with_safe_default_protocol_versions()?;
-    let mut roots = RootCertStore::empty();
+pub(super) fn config(collector: &Collector) -> Result<Option<ClientConfig>, Error> {
     if collector.url.scheme_str() == Some("http") {
-        return Ok(builder.with_root_certificates(roots).with_no_client_auth());
+        return Ok(None);
     }
     let builder = match &collector.certificate {
         Some(file) => {
-            let trusted = read(file, pem::certificates)?;
-            for certificate in &trusted {
-                roots.add(certificate.clone())?;
-            }
-            let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
-                .build()
-                .map_err(|_| Error::Malformed(file.variable.clone(), Invalid::Certificate))?;
-            builder
-                .dangerous()
-                .with_custom_certificate_verifier(Arc::new(ServerVerifier { trusted, inner }))
+            let (mut roots, trusted) = (RootCertStore::empty(), read(file, pem::certificates)?);
+            // `trusting` would skip a malformed one.
+            trusted.iter().try_for_each(|it| roots.add(it.clone()))?;
+            kelda_outbound::trusting(RootCertStore::empty(), trusted)
+                .ok_or_else(|| Error::Malformed(file.variable.clone(), Invalid::Certificate))?
         }
-        None => builder.with_native_roots().map_err(|_| Error::NoRoots)?,
+        None => kelda_outbound::trusting(kelda_outbound::system_roots(), Vec::new())
+            .ok_or(Error::NoRoots)?,
     };
-    let mut config = match (&collector.client_certificate, &collector.client_key) {
+    let config = match (&collector.client_certificate, &collector.client_key) {
         (Some(chain), Some(key)) => {
             let mut chain = read(chain, pem::client_certificates)?;
             let key = read(key, |text| pem::key_of(&mut chain, text))?;
@@ -65,10 +50,7 @@ pub(super) fn config(collector: &Collector) -> Result<ClientConfig, Error> {
         (None, None) => builder.with_no_client_auth(),
         _ => return Err(Error::IncompleteIdentity),
     };
-    if collector.protocol == Protocol::Grpc {
-        config.alpn_protocols = vec![b"h2".to_vec()];
-    }
-    Ok(config)
+    Ok(Some(config))
 }
 
 fn read<T>(file: &PemFile, parse: impl FnOnce(&str) -> Result<T, Invalid>) -> Result<T, Error> {

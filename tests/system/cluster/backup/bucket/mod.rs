@@ -2,6 +2,7 @@
 
 mod credentials;
 mod mock;
+mod proxy;
 
 use std::{
     collections::{HashMap, HashSet},
