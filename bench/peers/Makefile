@@ -29,7 +29,8 @@ target/%.so: %.c
 target/redis/installed: PACKAGE := redis-server=8.8.0
 target/rabbitmq/installed: PACKAGE := rabbitmq-server=4.2.5
 target/seaweedfs/installed: PACKAGE := seaweedfs=4.18
-target/redis/installed target/rabbitmq/installed target/seaweedfs/installed:
+target/etcd/installed: PACKAGE := etcd=3.4.16
+target/redis/installed target/rabbitmq/installed target/seaweedfs/installed target/etcd/installed:
 	rm -rf $(@D)
 	micromamba create --quiet --yes --prefix $(abspath $(@D)) --channel conda-forge $(PACKAGE)
 	touch $@

@@ -1,4 +1,4 @@
-"""Measures Kelda beside NATS, Kafka, Redis and RabbitMQ, and writes the figures to bench/results."""
+"""Measures Kelda beside NATS, Kafka, Redis, RabbitMQ and etcd, and writes the figures to bench/results."""
 
 import argparse
 import os
@@ -15,6 +15,7 @@ import runner
 import table_parts
 import tier_parts
 import transaction_parts
+import watch_parts
 from loads import LOADS, SYSTEMS
 from programs import CLIENTS, HERE, TARGET
 from servers import KAFKA_SETTINGS, KAFKA_TABLE_SETTINGS, KAFKA_TRANSACTION_SETTINGS, Servers
@@ -28,6 +29,7 @@ IN_PARTS = {
     "transactions": (transaction_parts.PARTS, KAFKA_TRANSACTION_SETTINGS),
     "interference": (interference_parts.PARTS, KAFKA_SETTINGS),
     "tiering": (tier_parts.PARTS, ""),
+    "watches": (watch_parts.PARTS, ""),
 }
 
 
@@ -46,6 +48,7 @@ def parse_arguments() -> argparse.Namespace:
     for name, (parts, _) in IN_PARTS.items():
         kind.add_argument(f"--{name}", choices=parts, nargs="*", help=f"measure these parts of the case {name}, or all")
     parser.add_argument("--keys", type=int, default=1_000_000, help="of a table (default: 1,000,000)")
+    parser.add_argument("--watchers", type=int, default=50_000, help="of the case watches (default: 50,000)")
     parser.add_argument("--earlier", type=Path, metavar="BINARY", help="the build beside which the part plain runs")
     parser.add_argument("--system", choices=SYSTEMS, nargs="+", action="extend", help="default: all")
     parser.add_argument("--seconds", type=float, default=3, help="of each run; backlogs grow with it (default: 3)")
@@ -56,6 +59,8 @@ def parse_arguments() -> argparse.Namespace:
     arguments = parser.parse_args()
     if arguments.seconds <= 0 or arguments.repeat < 1:
         parser.error("--seconds and --repeat must be above 0")
+    if arguments.watchers < watch_parts.FAN_OUT_PART:
+        parser.error(f"--watchers must be at least {watch_parts.FAN_OUT_PART}")
     if not arguments.kelda.is_file():
         parser.error(f"{arguments.kelda} does not exist: run `cargo build --release -p kelda-cli`")
     TARGET.mkdir(exist_ok=True)

@@ -36,6 +36,7 @@ PINS = {
         "go/go.mod": r"/(franz-go|go-redis)(?:/v9)? v([\d.]+)",
     },
     "tiering": {"Makefile": r"(seaweedfs)=([\d.]+)"},
+    "watches": {"Makefile": r"(nats-server|etcd)(?:/v2@v|=)([\d.]+)", "go/go.mod": r"/(nats\.go) v([\d.]+)"},
     "clients": {
         **KAFKA_PIN,
         "Makefile": r"(nats-server)/v2@v([\d.]+)",
@@ -136,11 +137,13 @@ def write(arguments, storage_format, figures, faults):
     """Replaces peers.json or clients.json, or the measured parts of another case."""
     name = arguments.in_parts or ("peers" if arguments.libraries is None else "clients")
     words = ["python3 -B bench/peers --kelda target/release/kelda"]
-    for option in ("case", "libraries", "tables", "kafka", "transactions", "interference", "tiering", "system"):
+    for option in ("case", "libraries", *filter(None, [arguments.in_parts]), "system"):
         if (chosen := getattr(arguments, option)) is not None:
             words += [f"--{option}", *map(str, chosen)]
     if name == "tables":
         words.append(f"--keys {arguments.keys}")
+    if name == "watches":
+        words.append(f"--watchers {arguments.watchers}")
     if arguments.earlier:
         words.append("--earlier BINARY")
     words.append(f"--seconds {arguments.seconds:g} --repeat {arguments.repeat} --jvm-warm-ups {arguments.jvm_warm_ups}")

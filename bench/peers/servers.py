@@ -19,6 +19,7 @@ MAKE_TARGETS = {
     "redis": "target/redis/installed",
     "rabbitmq": "target/rabbitmq/installed",
     "seaweedfs": "target/seaweedfs/installed",
+    "etcd": "target/etcd/installed",
 }
 # The first is `flush.messages=1` for all topics, so also for that with the acks of share groups. The heartbeats
 # shorten the time to join. The kernel sizes the socket buffers, as it does for the other brokers.
@@ -118,6 +119,8 @@ class Servers(contextlib.ExitStack):
                 command = nats(directory, port, fsync)
             elif system == "redis":
                 command = redis(directory, port)
+            elif system == "etcd":
+                command = etcd(directory, port)
             elif system == "rabbitmq":
                 command = rabbitmq(directory, port, stack.enter_context(port_mapper()))
             else:
@@ -134,6 +137,13 @@ def nats(directory: Path, port: int, fsync: bool) -> Command:
     sync = ", sync_interval: always" if fsync else ""
     config.write_text(f'listen: "127.0.0.1:{port}"\njetstream {{ store_dir: "{directory}"{sync} }}\n')
     return [TARGET / "nats-server", "--config", config]
+
+
+def etcd(directory: Path, port: int) -> Command:
+    clients, peers = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{free_port()}"
+    urls = f"--listen-client-urls {clients} --advertise-client-urls {clients} --listen-peer-urls {peers}"
+    cluster = f"--initial-advertise-peer-urls {peers} --initial-cluster default={peers}"
+    return [TARGET / "etcd/bin/etcd", "--data-dir", directory / "etcd", *urls.split(), *cluster.split()]
 
 
 def redis(directory: Path, port: int) -> Command:

@@ -21,10 +21,10 @@ from table_rig import UNPACED, Rig, Table, resident_bytes
 
 Measures = Iterator[dict[str, Any]]
 Runs = dict[str, list[Figures]]
-# Each with its peer.
+# Each with the names of its peers.
 Parts = dict[str, tuple[Callable[[Rig], Measures], str]]
 
-COLUMNS = SYSTEMS | {"earlier": "earlier build", "second": "second cluster"}
+COLUMNS = SYSTEMS | {"etcd": "etcd", "earlier": "earlier build", "second": "second cluster"}
 GROWTH = 10
 # A node returns its free pages after one whole interval of 10 s in which it was idle.
 REST_SECONDS = 22
@@ -169,7 +169,8 @@ def run(servers: Servers, arguments: argparse.Namespace) -> tuple[list[dict[str,
         if peer != "kafka":
             servers.stop_kafka()
         try:
-            output_of(["make", "-sC", HERE, "go-peers", *MAKE_TARGETS.get(peer, "").split()], INSTALL_SECONDS_MAX)
+            targets = [MAKE_TARGETS[it] for it in peer.split() if it in MAKE_TARGETS]
+            output_of(["make", "-sC", HERE, "go-peers", *targets], INSTALL_SECONDS_MAX)
             measures += [it | {"part": name} for it in part(Rig(servers, arguments))]
         except FAILURES as failure:
             print(f"{failure}\nFAILED: {name}", file=sys.stderr)

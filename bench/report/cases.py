@@ -84,6 +84,13 @@ COMPARISONS = (
         },
     ),
     Case(
+        "watches",
+        "Watches of single keys in one partition, 250 on each connection, beside etcd and a bucket of NATS KV, with an "
+        "fsync before each ack. In rows 1 to 3 each watches a key of its own, while one caller puts another key. In "
+        "row 4 all watch the same key. [README.md](README.md#watches) has the method.",
+        systems=("Kelda", "etcd", "NATS"),
+    ),
+    Case(
         "kafka",
         "The same franz-go program on Kelda's Kafka port and on Kafka, with one partition, values of 1 KiB, an "
         "idempotent producer and an fsync before each ack. Row 3 reads from the page cache. Row 4 sends 1,000 "

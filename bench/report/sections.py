@@ -241,6 +241,16 @@ FEATURES = (
         },
     ),
     Section(
+        "watches",
+        "Watches of single keys on one node, 250 on each connection.",
+        {
+            "Memory for each of {} watches": r"each of ([\d,]+) watches: Kelda",
+            "CPU for a put beside {} watches of other keys, relative to none": r"beside ([\d,]+) watches: ratio",
+            "From a put until all of {} watchers have it (p50)": r"reaches ([\d,]+) watchers, p50: Kelda",
+            "That time relative to the better of etcd and NATS KV": "watchers, p50: ratio",
+        },
+    ),
+    Section(
         "http",
         "The rate of 200 producers of single records over HTTP/1.1, relative to gRPC.",
         {

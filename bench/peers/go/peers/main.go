@@ -16,7 +16,7 @@ import (
 )
 
 var (
-	systemName   = flag.String("system", "kelda", "kelda, kafka, nats, redis or rabbitmq")
+	systemName   = flag.String("system", "kelda", "kelda, kafka, nats, redis, rabbitmq or etcd")
 	workloadName = flag.String("workload", "", "one of the keys of the map workloads, such as callers or delivery")
 	address      = flag.String("address", "", "host:port of the broker")
 	brokerPID    = flag.Int("pid", 0, "process of the broker")
@@ -109,6 +109,9 @@ func main() {
 func run() figures {
 	if open, step := tables[*systemName], steps[*stepName]; open != nil && step != nil && *address != "" {
 		*recordBytes = valueBytes
+		return step(open())
+	}
+	if open, step := watchables[*systemName], watchSteps[*stepName]; open != nil && step != nil && *address != "" {
 		return step(open())
 	}
 	create, workload := systems[*systemName], workloads[*workloadName]

@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	stepName    = flag.String("step", "", "in place of a workload, a step on a table: see table_steps.go")
+	stepName    = flag.String("step", "", "in place of a workload, a step on a table: see table_steps.go and watches.go")
 	keyCount    = flag.Int("keys", 1_000_000, "keys of the table")
 	updateCount = flag.Int("updates", 0, "keys that the step fill writes twice")
 	round       = flag.Int("round", 0, "which share of the keys the step write takes")

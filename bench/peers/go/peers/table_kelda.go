@@ -10,8 +10,6 @@ import (
 
 	kelda "github.com/kelda-io/kelda/clients/go"
 	"github.com/kelda-io/kelda/clients/go/keldav1"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 )
 
@@ -83,7 +81,7 @@ func (k keldaTable) addIndex() figures {
 
 // awaitIndex returns when the last key is served. It uses a bare stub, since the pauses of the library would count as the broker's time.
 func (k keldaTable) awaitIndex() figures {
-	stub := keldav1.NewTableServiceClient(load.Must(grpc.NewClient(*address, grpc.WithTransportCredentials(insecure.NewCredentials()))))
+	stub := keldav1.NewTableServiceClient(bareConnection())
 	for key, _ := row(*keyCount - 1); ; time.Sleep(pollPause) {
 		response, err := stub.GetKey(ctx, &keldav1.GetKeyRequest{Topic: *topic, Key: key})
 		if failure, ok := errors.AsType[*kelda.Error](kelda.ErrorFromStatus(status.Convert(err).Proto())); !ok || !failure.Retryable {
