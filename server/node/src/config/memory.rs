@@ -21,6 +21,11 @@ const PROGRAM_BYTES: usize = 40 * MIB;
 const CONVERTED_BYTES_MAX: usize = 40 * MIB;
 /// The indexes of the tier's objects.
 const TIER_INDEX_BYTES: usize = 16 * MIB;
+/// One watch of keys, and the recent changes that all watches share.
+const WATCH_BYTES: usize = 20 << 10;
+const CHANGES_BYTES: usize = 8 * MIB;
+/// As many as a node has streams.
+const WATCHES_MIN: usize = 1024;
 /// The budgets shrink in so many steps.
 const STEPS: usize = 1024;
 
@@ -63,6 +68,8 @@ impl Config {
             self.in_flight_bytes,
             if_used(self.raft_port().is_some(), self.in_flight_bytes),
             self.compaction_bytes,
+            self.watches_max.saturating_mul(WATCH_BYTES),
+            CHANGES_BYTES,
             budgets.decompressions * batch_bytes,
             budgets.scans * DECOMPRESSED_BYTES_MAX,
             budgets.page_cache_bytes,
@@ -131,6 +138,9 @@ impl Config {
             "key-index-bytes": key_index_bytes, 16 * MIB;
             "compaction-bytes": compaction_bytes, 4 * MIB;
             "tier-read-bytes": tier.read_bytes, 8 * MIB;
+        }
+        if !is_given("watches-max") {
+            self.watches_max = part(defaults.watches_max, WATCHES_MIN);
         }
         let full = defaults.memory.budgets;
         self.memory.budgets = Budgets {

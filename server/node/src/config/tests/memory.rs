@@ -27,7 +27,7 @@ fn without_a_limit_or_with_plenty_the_budgets_are_the_defaults() {
 
 #[test]
 fn the_budgets_fill_four_fifths_of_the_memory() {
-    for mebibytes in [600, 1024, 2048, 3000] {
+    for mebibytes in [640, 1024, 2048, 4096] {
         for flags in [&[][..], &ALL] {
             let config = with_memory(&format!("{mebibytes}MiB"), flags);
             let percent = config.memory_needed() * 100 / (mebibytes * MIB);
@@ -77,6 +77,7 @@ fn the_manual_has_the_budgets_of_usual_containers() {
             config.in_flight_bytes as u64,
             config.session_bytes,
             config.key_index_bytes,
+            config.watches_max as u64 * MIB,
             config.memory_needed(),
         ];
         let shown = shown.map(|it| (it / MIB).to_string()).join(" | ");
