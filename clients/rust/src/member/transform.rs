@@ -84,8 +84,10 @@ impl Handled {
         let trace = Inherited::of(&job);
         handler(job, context).map(move |result| match result {
             Ok(mut outputs) => {
-                for output in &mut outputs {
-                    trace.pass_to(&mut output.record);
+                if trace.fits(outputs.iter().map(|it| &it.record)) {
+                    for output in &mut outputs {
+                        trace.pass_to(&mut output.record);
+                    }
                 }
                 Handled::Outputs(outputs)
             }

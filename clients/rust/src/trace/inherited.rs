@@ -1,10 +1,15 @@
 //! The trace that outputs take over from their input, if no span has given them one. It needs no feature and no SDK.
 
 use kelda_proto::batch::{self, Rules};
+use kelda_proto::limits::RECORD_BYTES_MAX;
 use kelda_proto::v1::{Header, LogRecord};
+use prost::Message as _;
 
 use super::{TRACEPARENT, TRACESTATE, fields, header, is_traced};
 use crate::member::Job;
+
+/// The key and the length before a field.
+const FRAME_BYTES: usize = 4;
 
 /// The headers of a job's trace; none if its records belong to several traces, or to none.
 pub(crate) struct Inherited(Vec<Header>);
@@ -18,6 +23,13 @@ impl Inherited {
         let headers = first.into_iter().flat_map(|it| &it.headers);
         let headers = headers.filter(|it| it.key == TRACEPARENT || it.key == TRACESTATE);
         Inherited(headers.cloned().collect())
+    }
+
+    /// Whether these outputs would still make one batch with the headers. A trace must not turn a job into a dead letter.
+    pub(crate) fn fits<'a>(&self, outputs: impl Iterator<Item = &'a LogRecord>) -> bool {
+        let added: usize = self.0.iter().map(|it| it.encoded_len() + FRAME_BYTES).sum();
+        let sizes = outputs.map(|it| it.encoded_len() + FRAME_BYTES + added);
+        added > 0 && sizes.sum::<usize>() <= RECORD_BYTES_MAX
     }
 
     pub(crate) fn pass_to(&self, output: &mut LogRecord) {
@@ -63,6 +75,14 @@ mod tests {
         let records = inputs.iter().map(|it| JobRecord::new(0, it.clone()));
         Inherited::of(&Job::new("orders", 0, records.collect())).pass_to(&mut output);
         output
+    }
+
+    #[test]
+    fn outputs_that_would_outgrow_a_batch_get_no_trace() {
+        let job = Job::new("orders", 0, vec![JobRecord::new(0, traced("a"))]);
+        let (trace, output) = (Inherited::of(&job), LogRecord::default());
+        assert!(trace.fits(std::iter::repeat_n(&output, 1000)));
+        assert!(!trace.fits(std::iter::repeat_n(&output, 20_000)));
     }
 
     #[test]
