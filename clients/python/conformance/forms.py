@@ -33,7 +33,13 @@ def schedule_of(record: Json) -> Json:
 
 def outputs_of(request: Json) -> list[kelda.Output]:
     return [
-        kelda.Output(it["topic"], decode(it["value"]), key=decode(it["key"]), partition=it.get("partition"))
+        kelda.Output(
+            it["topic"],
+            decode(it["value"]),
+            key=decode(it["key"]),
+            headers=headers_of(it),
+            partition=it.get("partition"),
+        )
         for it in request.get("outputs", ())
     ]
 
