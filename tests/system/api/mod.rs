@@ -16,4 +16,5 @@ mod recreated;
 mod retention;
 mod rpc;
 mod sessions;
+mod slow_links;
 mod topics;

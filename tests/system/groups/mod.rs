@@ -23,6 +23,7 @@ mod retry;
 mod routing;
 mod scheduled;
 mod sessions;
+mod slow_links;
 mod storage;
 mod topics;
 mod transactions;
