@@ -108,6 +108,17 @@ impl Network {
         self.cuts.insert((from, to));
     }
 
+    /// Lets a place receive so many megabits a second, behind a queue of 400 ms.
+    pub fn slow_down(&self, at: usize, megabits: u32) {
+        let (hub, queue) = (
+            self.hub(),
+            format!("tbf rate {megabits}mbit burst 32k latency 400ms"),
+        );
+        ip(&format!(
+            "netns exec {hub} tc qdisc add dev place{at} root {queue}"
+        ));
+    }
+
     /// Loses all packets between these places and all others.
     pub fn isolate(&mut self, places: &[usize]) {
         for place in places {

@@ -34,6 +34,7 @@ mod rolling;
 mod room;
 mod scrub;
 mod sessions;
+mod slow_links;
 mod slow_nodes;
 mod sole_replica;
 mod strangers;
