@@ -360,6 +360,27 @@ mod tests {
         close(waited("/a.B/C", Some("2S")).await, 2_000);
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn on_a_slow_link_only_the_default_counts_from_the_last_progress() {
+        for (timeout, upload_seconds, expected) in
+            [(None, 20, 25), (None, 100, 60), (Some("7S"), 20, 7)]
+        {
+            let (mut service, _handle) = service::<Empty<Bytes>>();
+            let (mut request, client) = (request(FETCH, timeout), Arc::<Client>::default());
+            request.extensions_mut().insert(Arc::clone(&client));
+            tokio::spawn(async move {
+                for _ in 0..upload_seconds {
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                    client.link().note_upload();
+                }
+            });
+            assert!(service.poll_ready().is_ready());
+            let began = Instant::now();
+            service.call(request).await.unwrap();
+            assert_eq!(began.elapsed().as_secs(), expected);
+        }
+    }
+
     #[tokio::test]
     async fn an_answer_in_time_passes() {
         let (mut service, mut handle) = service::<Empty<Bytes>>();

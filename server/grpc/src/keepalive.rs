@@ -142,3 +142,79 @@ impl AsyncWrite for Keepalive {
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
+
+    use super::*;
+    use crate::greeting::PREFACE;
+
+    /// The client's end, which takes so many bytes, and a connection that has read the greeting.
+    async fn greeted(greeting: &[u8; 24], room: usize) -> (DuplexStream, Keepalive) {
+        let (mut client, server) = duplex(room);
+        let mut server = Keepalive::new(Greeting::new(Box::new(server), None), Arc::default());
+        let mut read = [0; 24];
+        tokio::try_join!(client.write_all(greeting), server.read_exact(&mut read)).unwrap();
+        (client, server)
+    }
+
+    /// Reads and flushes as h2 does. Returns the seconds until the connection fails.
+    async fn serve(mut server: Keepalive) -> u64 {
+        let began = Instant::now();
+        let failed = std::future::poll_fn(|cx| {
+            let mut server = Pin::new(&mut server);
+            loop {
+                let read = server.as_mut().poll_read(cx, &mut ReadBuf::new(&mut [0]));
+                _ = server.as_mut().poll_flush(cx);
+                if let Err(error) = ready!(read) {
+                    return Poll::Ready(error);
+                }
+            }
+        });
+        assert_eq!(failed.await.kind(), io::ErrorKind::TimedOut);
+        began.elapsed().as_secs()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_is_pinged_when_it_is_silent_and_given_up_when_it_stays_so() {
+        let (mut client, server) = greeted(PREFACE, 100).await;
+        let serving = tokio::spawn(serve(server));
+        let mut ping = [0; PING.len()];
+        client.read_exact(&mut ping).await.unwrap();
+        assert_eq!(ping, PING);
+        client.write_all(b"anything").await.unwrap();
+        assert_eq!(serving.await.unwrap(), (2 * INTERVAL + TIMEOUT).as_secs());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_client_stays_while_its_download_moves() {
+        let (_client, server) = greeted(PREFACE, 100).await;
+        let client = Arc::clone(&server.client);
+        let serving = tokio::spawn(serve(server));
+        for _ in 0..100 {
+            sleep(Duration::from_secs(3)).await;
+            client.link().note_download();
+        }
+        assert_eq!(serving.await.unwrap(), 300 + WRITE_WAIT.as_secs());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_frame_gets_into_the_middle_of_a_ping() {
+        let (mut client, mut server) = greeted(PREFACE, 5).await;
+        server.client.link().note_upload();
+        assert!(futures::poll!(std::pin::pin!(server.flush())).is_pending());
+        let mut read = [0; PING.len() + 5];
+        tokio::try_join!(server.write_all(b"frame"), client.read_exact(&mut read)).unwrap();
+        assert_eq!(read[..], [PING, b"frame"].concat());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn http1_gets_no_ping_and_may_be_silent() {
+        let (mut client, server) = greeted(b"POST /topics/a HTTP/1.1\r", 100).await;
+        server.client.link().note_upload();
+        tokio::spawn(serve(server));
+        let waited = tokio::time::timeout(100 * INTERVAL, client.read_u8()).await;
+        assert!(waited.is_err(), "{waited:?}");
+    }
+}

@@ -277,6 +277,40 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn only_many_bytes_without_a_response_are_a_slow_upload() {
+        for (bytes, responds, is_slow) in
+            [(20, false, false), (9000, true, false), (9000, false, true)]
+        {
+            let (_client, mut socket) = pair().await;
+            for _ in 0..10 {
+                socket.note_read(bytes);
+                if responds {
+                    socket.write_all(b"ack").await.unwrap();
+                }
+                sleep(UPLOAD_TIME).await;
+            }
+            assert_eq!(socket.client.link().take_ping(), is_slow);
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn the_kernel_holds_much_only_while_the_client_is_quick() {
+        let (_client, mut socket) = pair().await;
+        let mut limit_after = |waited| {
+            socket.note_wait(waited);
+            let limit = socket
+                .stream
+                .with(|it| SockRef::from(&*it).tcp_notsent_lowat());
+            (limit.unwrap() >> 10, socket.client.link().moved().is_some())
+        };
+        assert_eq!(
+            [QUICK / 2, QUICK / 2, QUICK, SLOW].map(&mut limit_after),
+            [(32, false), (64, false), (64, true), (16, true)]
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_client_that_takes_nothing_is_given_up() {
         let (_client, mut socket) = pair().await;
         let began = Instant::now();

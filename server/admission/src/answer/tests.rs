@@ -15,7 +15,7 @@ const KIB: usize = 1 << 10;
 async fn answered(
     layer: &AnswerLayer,
     bytes: usize,
-) -> impl Body<Data = Bytes, Error = Infallible> + Unpin {
+) -> AnswerBody<impl Body<Data = Bytes, Error = Infallible> + Unpin> {
     let service = service_fn(move |request: Request<()>| async move {
         let answer: &Arc<Answer> = request.extensions().get().unwrap();
         answer.hold(bytes).await;
@@ -55,6 +55,17 @@ async fn room_comes_back_once_all_pieces_are_sent_and_the_end_waits_for_that() {
     let (end, ()) = tokio::join!(next(&mut body), async { drop(pieces) });
     assert!(end.is_trailers());
     assert_eq!(layer.pool.taken(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pieces_are_small_while_the_link_is_slow() {
+    let layer = AnswerLayer::new(Metrics::new("1"), 2 << 20);
+    let mut body = answered(&layer, 600 * KIB).await;
+    body.answer.as_ref().unwrap().link().note_download();
+    for expected in [SLOW_PIECE_BYTES_MAX, PIECE_BYTES_MAX] {
+        assert_eq!(next(&mut body).await.into_data().unwrap().len(), expected);
+        tokio::time::advance(SLOW_FOR).await;
+    }
 }
 
 /// Sends a hundred times 50 KiB that are kept together, as messages of `bytes` each.

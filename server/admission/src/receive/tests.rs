@@ -214,6 +214,19 @@ async fn a_request_that_stops_half_way_is_given_up_with_its_room() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_request_on_a_slow_link_gets_more_time_but_not_without_end() {
+    let (mut fixture, client) = (Fixture::new(), Arc::<Client>::default());
+    let mut call = fixture.call(PRODUCE, &client).await;
+    call.receive(vec![0; 30 * KIB]).await.unwrap();
+    let began = tokio::time::Instant::now();
+    while timeout(PROGRESS_WAIT / 7, call.body.frame()).await.is_err() {
+        client.link().note_upload();
+    }
+    let waits = began.elapsed().as_secs() / PROGRESS_WAIT.as_secs();
+    assert_eq!(waits, PROGRESS_WAITS_MAX as u64);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_whole_request_that_is_never_ended_counts_until_it_is_given_up() {
     for path in [PRODUCE, "/kelda.v1.ConsumeService/Consume"] {
         let mut fixture = Fixture::new();

@@ -78,3 +78,36 @@ impl Transit {
         (is_slow && self.pieces.1.elapsed() < PIECE_WAIT).then(|| self.leases.clone().into())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HEARTBEAT: Duration = Duration::from_secs(4);
+
+    #[tokio::test(start_paused = true)]
+    async fn only_leases_that_wait_behind_a_moving_link_are_extended() {
+        let (answer, mut transit) = (Answer::alone(), Transit::default());
+        for (lease_id, bytes) in [(1, 100), (2, LARGE_BYTES), (3, 100), (4, 100)] {
+            let lease = GroupRecords {
+                lease_id,
+                ..GroupRecords::default()
+            };
+            transit.add(&lease, bytes);
+        }
+        let extended = |transit: &mut Transit, has_queued| {
+            let due = transit.look(&answer, has_queued, HEARTBEAT)?;
+            Some(Vec::from_iter(due.iter().map(|it| it.lease_id)))
+        };
+        assert_eq!(extended(&mut transit, true), None, "nothing moves");
+        answer.link().note_download();
+        assert_eq!(extended(&mut transit, true), Some(vec![2, 3, 4]));
+        transit.arrived(3);
+        assert_eq!(extended(&mut transit, true), Some(vec![4]));
+        tokio::time::advance(PIECE_WAIT).await;
+        answer.link().note_download();
+        assert_eq!(extended(&mut transit, true), None, "only others read");
+        assert_eq!(extended(&mut transit, false), None, "all has gone");
+        assert_eq!(extended(&mut transit, true), Some(vec![]));
+    }
+}
