@@ -15,7 +15,6 @@ use tonic::body::Body;
 use super::*;
 use crate::{
     Encoding::{self, Gzip, Identity},
-    encoding::gzip,
     offload, read_body,
 };
 
@@ -48,7 +47,7 @@ async fn a_body_must_fit_its_limit_and_its_room_and_keep_coming() {
 
 #[tokio::test]
 async fn gzip_counts_as_what_it_becomes() {
-    let whole = gzip(&vec![0; 100_000]).unwrap();
+    let whole = Gzip.compress(vec![0; 100_000].into()).unwrap();
     let body = |bytes: &Bytes| Body::new(Full::new(bytes.clone()));
     let (room, taken) = room_of(usize::MAX);
     let (read, _room) = read_body(body(&whole), Gzip, 100_000, room).await.unwrap();
@@ -67,7 +66,7 @@ async fn gzip_counts_as_what_it_becomes() {
 
 #[tokio::test]
 async fn gzip_may_have_several_members_but_not_any_number() {
-    let member = gzip(b"ab").unwrap();
+    let member = Gzip.compress("ab".into()).unwrap();
     let read = async |bytes: Vec<u8>| {
         let body = Body::new(Full::new(Bytes::from(bytes)));
         let read = read_body(body, Gzip, 1 << 20, Room::default()).await;
