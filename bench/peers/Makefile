@@ -4,7 +4,7 @@ PROGRAMS := rust-kelda go-kelda go-kafka go-nats java-kelda java-kafka python-ke
 CLIENTS := ../../clients
 PIP := bin/pip install --quiet --disable-pip-version-check
 
-.PHONY: all clean go-peers $(PROGRAMS)
+.PHONY: all clean go-peers go-crowd $(PROGRAMS)
 .DELETE_ON_ERROR:
 
 all: $(PROGRAMS)
@@ -41,7 +41,7 @@ rust-kelda:
 	cargo build --release --manifest-path rust/Cargo.toml --target-dir target/rust
 
 # With -mod=mod, go.mod follows when the client needs newer modules.
-go-kelda go-kafka go-nats go-peers: go-%:
+go-kelda go-kafka go-nats go-peers go-crowd: go-%:
 	go build -C go -mod=mod -buildvcs=false -o ../target/$@ ./$*
 
 # Without its optional libraries, as a user has it.
