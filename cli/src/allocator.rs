@@ -22,6 +22,14 @@ struct Count {
     current: u64,
 }
 
+/// Makes a node with so little memory give freed pages back at once. mimalloc keeps them for seconds, and under load they
+/// outweigh all budgets of such a node. It costs system calls and page faults, so larger nodes keep them.
+pub(crate) fn fit_into(memory_bytes: u64) {
+    if memory_bytes < 1 << 30 && std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
+        mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, 0);
+    }
+}
+
 /// Asks the allocator.
 pub(crate) fn bytes() -> Option<AllocatorBytes> {
     let json = mimalloc::stats_json()?;
