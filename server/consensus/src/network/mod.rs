@@ -33,7 +33,6 @@ use openraft::{
 
 use kelda_telemetry::{Span, SpanKind};
 use kelda_types::{NodeId, RaftGroupId};
-use prost::Message as _;
 use tokio::time::sleep;
 
 use super::{
@@ -53,8 +52,6 @@ use pipeline::{Answer, LaneBytes, Link};
 /// How long a follower may take to store the oldest append; a frozen one is given up, and asked again.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The slowest link that a live follower is waited for, in bytes a second: 1 Mbit/s.
-const LINK_RATE_MIN: usize = 125_000;
 /// An append of so many bytes takes about as long on the way as a sync does.
 const LARGE_BYTES: usize = 64 << 10;
 /// Pause before a follower is sent records again that has no room for them.
@@ -155,8 +152,7 @@ impl Way {
         spans.collect()
     }
 
-    /// Sends at once, as [`Peers::raft`]. The timeout holds for a silent node, and a live one gets more time. That
-    /// includes the time for the bytes that go first: a message that is repeated while it waits would wait as long again.
+    /// Sends at once, as [`Peers::raft`]. The timeout holds for a silent node, and a live one gets more time.
     fn send_traced<'w>(
         &'w self,
         lane: Lane,
@@ -166,12 +162,6 @@ impl Way {
     ) -> impl Future<Output = Result<response::Message, RpcError>> + use<'w> {
         let traceparent = |(index, span): &(u64, Span)| Some((*index, span.trace().traceparent()?));
         let tracestate = |(index, span): &(u64, Span)| Some((*index, self.inbox.tracestate(span)?));
-        let bytes = match (lane, &message) {
-            (Lane::Pulse | Lane::Control, _) => 0,
-            (_, request::Message::Snapshot(it)) => self.bytes_in_flight(lane) + it.encoded_len(),
-            _ => self.bytes_in_flight(lane),
-        };
-        let slow_max = SLOW_MAX + Duration::from_secs((bytes / LINK_RATE_MIN) as u64);
         let request = RaftRequest {
             call: 0,
             group: self.group.0,
@@ -180,15 +170,11 @@ impl Way {
             tracestates: spans.iter().filter_map(tracestate).collect(),
             ..RaftRequest::default()
         };
-        let is_slow = move |waited| waited < slow_max && self.inbox.signs().lives(self.to);
+        let is_slow = |waited| waited < SLOW_MAX && self.inbox.signs().lives(self.to);
         let answer = self
             .peers
             .raft_while(self.to, lane, request, timeout, is_slow);
         answer.then(|answer| self.judge(answer))
-    }
-
-    fn bytes_in_flight(&self, lane: Lane) -> usize {
-        self.in_flight.of(lane).load(Ordering::Relaxed)
     }
 
     /// Asks for a vote or a pre-vote. The campaign waits for it, unless the voter is silent.

@@ -16,9 +16,6 @@ use tokio::{
 use tonic::{Request, metadata::MetadataValue, transport::Endpoint};
 use tower::{service_fn, util::BoxService};
 
-use super::Lane;
-use crate::timing::SLOW_MAX;
-
 /// How long a connection may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a TLS handshake may take, and a probe.
@@ -53,16 +50,6 @@ pub(super) fn endpoint(address: &str) -> Result<Endpoint, String> {
         .initial_connection_window_size(16 << 20)
         .http2_keep_alive_interval(KEEPALIVE)
         .keep_alive_timeout(KEEPALIVE))
-}
-
-/// As [`endpoint`]. On a lane of large messages a ping may wait behind megabytes, and hyper accepts no other sign of life. So there
-/// it is the kernel that finds a broken link: see [`configure`].
-pub(super) fn lane_endpoint(address: &str, lane: Lane) -> Result<Endpoint, String> {
-    let timeout = match lane {
-        Lane::Pulse | Lane::Control | Lane::Append => KEEPALIVE,
-        Lane::Large | Lane::Bulk => SLOW_MAX,
-    };
-    Ok(endpoint(address)?.keep_alive_timeout(timeout))
 }
 
 /// Opens connections that are counted. It has the timeout itself: that of an endpoint would not tell that nothing was sent.
@@ -146,18 +133,10 @@ async fn connect(address: &str) -> io::Result<TcpStream> {
     for address in &found {
         let patience = CONNECT_TIMEOUT.div_f64(found.len() as f64);
         failure = match timeout(patience, TcpStream::connect(*address)).await {
-            Ok(Ok(stream)) => return configure(&stream).map(|()| stream),
+            Ok(Ok(stream)) => return stream.set_nodelay(true).map(|()| stream),
             Ok(Err(error)) => error,
             Err(elapsed) => elapsed.into(),
         };
     }
     Err(failure)
-}
-
-/// On Linux, a connection fails when the other machine has acknowledged no byte for as long as a keepalive takes.
-fn configure(stream: &TcpStream) -> io::Result<()> {
-    // Some sandboxes lack the option.
-    #[cfg(target_os = "linux")]
-    let _ = socket2::SockRef::from(stream).set_tcp_user_timeout(Some(2 * KEEPALIVE));
-    stream.set_nodelay(true)
 }

@@ -28,9 +28,7 @@ use tonic::{
 
 use super::{
     AddressBook, Asides, Claim, Credentials, Lane, PeerError, Presence, client,
-    connect::{HandshakeFailed, lane_endpoint},
-    connector,
-    pending::Pending,
+    connect::HandshakeFailed, connector, endpoint, pending::Pending,
 };
 
 /// Messages that may wait for the stream. Most groups have one append and few votes under way, and a produce may write to
@@ -186,7 +184,7 @@ impl Stream {
         let unreachable = |detail: String| PeerError::Unreachable { node: to, detail };
         let address = self.book.borrow().peer_address(self.to).map(str::to_owned);
         let address = address.ok_or(PeerError::NoAddress(self.to))?;
-        let endpoint = lane_endpoint(&address, self.lane).map_err(unreachable)?;
+        let endpoint = endpoint(&address).map_err(unreachable)?;
         let connection = Connection::open(endpoint, self.credentials.clone()).await;
         let connection = connection.map_err(|error| {
             self.log_handshake(&error);
