@@ -19,8 +19,8 @@ pub struct Budgets {
 impl Default for Budgets {
     fn default() -> Self {
         Self {
-            // However much one client has to decompress, a permit remains for others.
-            decompressions: kelda_admission::TURNS_MAX + 1,
+            // However much one client has to decompress, permits remain for others.
+            decompressions: kelda_admission::TURNS_MAX + 2,
             scans: 4,
             // Two of the largest batches.
             page_cache_bytes: 36 << 20,
