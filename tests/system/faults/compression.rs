@@ -168,8 +168,14 @@ async fn decompressed_bytes_count_in_the_limits_and_the_budget() {
         let whole = compressed(encoding, &produce_of("bad"));
         let mut short = framed(&whole[5..whole.len() - 2]);
         short[0] = 1;
-        for body in [whole[..whole.len() - 1].to_vec(), vec![1, 0], short] {
-            let reason = ErrorReason::MalformedRecords;
+        for (body, reason) in [
+            (
+                whole[..whole.len() - 1].to_vec(),
+                ErrorReason::MalformedRequest,
+            ),
+            (short, ErrorReason::MalformedRequest),
+            (vec![1, 0], ErrorReason::MalformedRecords),
+        ] {
             refused(encoding, PRODUCE, body, invalid, reason).await;
         }
         let (health, body) = (

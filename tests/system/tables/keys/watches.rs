@@ -94,8 +94,9 @@ async fn a_node_scans_once_for_all_its_watchers_and_each_gets_only_its_keys() {
     for (watch, expected) in &mut watches {
         assert_eq!(next_keys(watch, expected.len()).await, *expected);
     }
-    let asked = questions(leader).await - before;
-    assert!((1..IDLE).contains(&asked), "{asked} scans");
+    let counted = async || Some(questions(leader).await - before).filter(|it| *it > 0);
+    let asked = eventually("the page of metrics is made again", counted).await;
+    assert!(asked < IDLE, "{asked} scans");
 }
 
 #[tokio::test]
