@@ -44,7 +44,7 @@ pub(super) fn run(
         logging::init(&config.log, format).map_err(|error| Failure::failed(error.to_string()))?;
     allow_all_files();
     if let Some(bytes) = config.memory.bytes {
-        crate::allocator::fit_into(bytes);
+        allocator::fit_into(bytes);
     }
     // The catalog, coordinators and calls to other nodes run here; partitions and connections have threads of their own.
     let runtime = tokio::runtime::Builder::new_multi_thread()
