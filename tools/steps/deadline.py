@@ -1,5 +1,6 @@
 """Keeps a run within the time limit of CI, by leaving suites to the next whole run."""
 
+import os
 import time
 from dataclasses import dataclass, field
 
@@ -19,11 +20,16 @@ class Deadline:
     # The steps that run whatever the time.
     required: list[Step]
     deferred: list[str] = field(default_factory=list)
+    ended: set[str] = field(default_factory=set)
 
     def admits(self, step: Step) -> bool:
-        cost = costs.read().get(step.name, costs.Cost(step.name, UNKNOWN_SECONDS, UNKNOWN_SECONDS))
+        recorded = costs.read()
+        cost = recorded.get(step.name, costs.Cost(step.name, UNKNOWN_SECONDS, UNKNOWN_SECONDS))
         # The recorded time of a step in the background is mostly that of the steps to which it has yielded.
         seconds = cost.cpu_seconds if step.lane is Lane.BACKGROUND else cost.seconds
+        # Required steps in the background get no processor while suites run, so their time must be left over.
+        owed = (recorded[it.name] for it in self.required if it.name in recorded and it.name not in self.ended)
+        seconds += sum(it.cpu_seconds for it in owed) / (os.process_cpu_count() or 1)
         fits = time.time() + MARGIN * seconds < self.end and set(step.after).isdisjoint(self.deferred)
         if fits or step in self.required:
             return True

@@ -123,6 +123,7 @@ def run(steps: list[Step], skipped: set[str], deadline: Deadline, report: Callab
             for process in list(running):
                 if outcome := process.outcome():
                     running.remove(process)
+                    deadline.ended.add(outcome.step.name)
                     report(outcome)
                     if outcome.passed:
                         passed.add(outcome.step.name)

@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 import unittest
 from pathlib import Path
 
@@ -204,6 +205,13 @@ class Queue(unittest.TestCase):
         deadline = Deadline(float("inf"), steps[2:])
         scheduler.run(steps, set(), deadline, lambda _: setattr(deadline, "end", 0))
         self.assertEqual(deadline.deferred, ["build", "suite"])
+
+    def test_a_suite_leaves_time_for_the_required_steps_that_have_not_ended(self):
+        suite, required = Step("h2spec", "true"), Step("other-tests", "true")
+        deadline = Deadline(time.time() + 10, [required])
+        self.assertFalse(deadline.admits(suite))
+        scheduler.run([required], set(), deadline, lambda _: None)
+        self.assertTrue(deadline.admits(suite))
 
     def test_lanes_and_locks_decide_what_starts(self):
         exclusive, alone, shared, background = (Step(lane.value, "true", lane=lane) for lane in Lane)
