@@ -350,7 +350,7 @@ class OldProgram(unittest.TestCase):
             self.refused(self.fetch, Code.NOT_FOUND, "UNKNOWN_TOPIC", topic=self.topic)
             self.refused(self.stream, Code.NOT_FOUND, "UNKNOWN_TOPIC", topic=self.topic)
         with self.assertRaises(grpc.RpcError) as caught:
-            TOPICS.ListTopics(topic_pb.ListTopicsRequest(prefix="x" * 1000), compression=grpc.Compression.Gzip)
+            TOPICS.ListTopics(topic_pb.ListTopicsRequest(prefix="x" * 1000), compression=grpc.Compression.Deflate)
         self.assertEqual(caught.exception.code(), Code.UNIMPLEMENTED)
 
 
