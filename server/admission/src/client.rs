@@ -6,7 +6,7 @@
 use std::{
     net::IpAddr,
     sync::{
-        Arc, LazyLock, OnceLock,
+        Arc, LazyLock, Mutex, OnceLock, Weak,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     thread::available_parallelism,
@@ -14,12 +14,12 @@ use std::{
 
 use futures::FutureExt as _;
 use http::Extensions;
-use kelda_types::quota::site;
+use kelda_types::{lock::Locked as _, quota::site};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
 use super::{
-    pool::{Full, Kind},
+    pool::{Full, Kind, Pool, Taken},
     shed::overloaded,
     slow_link::SlowLink,
 };
@@ -45,6 +45,7 @@ pub(super) struct Turns {
     records: Arc<Semaphore>,
     scans: Arc<Semaphore>,
     schemas: Arc<Semaphore>,
+    receives: Arc<Semaphore>,
 }
 
 /// A turn of a connection, of its address and of its principal; given back when it is dropped.
@@ -65,6 +66,7 @@ pub(super) struct Connection {
     crowded: Notify,
     unread_limit: AtomicUsize,
     link: SlowLink,
+    watching: Mutex<Weak<Taken>>,
 }
 
 /// Whose requests they are. Whoever serves a connection puts it among the extensions of each of them, and authentication replaces it
@@ -92,6 +94,7 @@ impl Turns {
             records: Arc::new(Semaphore::new(count)),
             scans: Arc::new(Semaphore::new(count)),
             schemas: Arc::new(Semaphore::new(1)),
+            receives: Arc::new(Semaphore::new(1)),
         }
     }
 
@@ -189,6 +192,11 @@ impl Client {
         self.turn_of(|it| &it.schemas).boxed().await
     }
 
+    /// Waits for its only place among the large requests that wait for room.
+    pub(super) async fn receive_turn(&self) -> Turn {
+        self.turn_of(|it| &it.receives).boxed().await
+    }
+
     async fn turn_of(&self, kind: fn(&Turns) -> &Arc<Semaphore>) -> Turn {
         Turn {
             _connection: acquire(kind(&self.turns)).await,
@@ -222,6 +230,17 @@ impl Client {
             .into_iter()
             .chain([Kind::Authentications, Kind::Polls, Kind::KeyWatches])
             .any(|kind| self.holds(kind))
+    }
+
+    /// The one place of its connection among those with watches. The last of its watches gives it back.
+    pub fn watching(self: &Arc<Self>, connections: &Arc<Pool>) -> Result<Arc<Taken>, Full> {
+        let mut shared = self.connection.watching.locked();
+        if let Some(taken) = shared.upgrade() {
+            return Ok(taken);
+        }
+        let taken = Arc::new(connections.take(self, 1)?);
+        *shared = Arc::downgrade(&taken);
+        Ok(taken)
     }
 
     /// Whether its connection has taken anything of this kind.

@@ -39,6 +39,6 @@ pub use peer_identity::{
 };
 pub use pool::{Full, Kind, Pool, Taken};
 pub use quota::{Exceeded, FromRoute, Limiter, Usage};
-pub use receive::{PUBLIC_BYTES_MAX, ReceiveBody, Received};
+pub use receive::{Arriving, PUBLIC_BYTES_MAX, ReceiveBody, Received};
 pub use shed::ShedConfig;
 pub use slow_link::SlowLink;

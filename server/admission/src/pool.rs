@@ -280,6 +280,19 @@ mod tests {
     }
 
     #[test]
+    fn a_connection_counts_until_its_last_watch_ends() {
+        let (pool, client) = (
+            Pool::new(Kind::WatchingConnections, 1),
+            Arc::<Client>::default(),
+        );
+        let [first, second] = [(); 2].map(|()| client.watching(&pool).unwrap());
+        drop(first);
+        assert_eq!(pool.taken(), 1);
+        drop(second);
+        assert_eq!(pool.taken(), 0);
+    }
+
+    #[test]
     fn a_small_pool_is_used_up_by_one() {
         let pool = Pool::new(Kind::Calls, 3);
         let client = Arc::default();

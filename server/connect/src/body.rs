@@ -31,6 +31,7 @@ thread_local! {
 }
 
 type Resize = dyn Fn(usize) -> Result<(), Status> + Send + Sync;
+type Queue = dyn Fn(usize) -> BoxFuture<'static, Box<dyn Send>> + Send + Sync;
 type Wait = dyn Fn() -> BoxFuture<'static, Box<dyn Send>> + Send + Sync;
 
 /// One request's share of a memory budget, until it is dropped. The default has no limit.
@@ -38,6 +39,7 @@ type Wait = dyn Fn() -> BoxFuture<'static, Box<dyn Send>> + Send + Sync;
 pub struct Room {
     bytes: usize,
     resize: Option<Box<Resize>>,
+    queue: Option<Box<Queue>>,
     turns: Turns,
 }
 
@@ -78,6 +80,7 @@ impl Room {
         Self {
             bytes: 0,
             resize: Some(Box::new(resize)),
+            queue: None,
             turns: Turns::default(),
         }
     }
@@ -89,6 +92,16 @@ impl Room {
         turns: impl Fn() -> BoxFuture<'static, Box<dyn Send>> + Send + Sync + 'static,
     ) -> Self {
         self.turns = Turns(Some(Arc::new(turns)));
+        self
+    }
+
+    /// `queue` waits until a body of so many bytes may begin. Its result is kept until the body has come.
+    #[must_use]
+    pub fn with_queue(
+        mut self,
+        queue: impl Fn(usize) -> BoxFuture<'static, Box<dyn Send>> + Send + Sync + 'static,
+    ) -> Self {
+        self.queue = Some(Box::new(queue));
         self
     }
 
@@ -149,6 +162,10 @@ pub async fn read_body(
     if announced > bytes_max {
         return Err(too_large(announced, bytes_max));
     }
+    let arriving = match &room.queue {
+        Some(queue) if announced > INLINE_BYTES_MAX => Some(queue(announced).await),
+        _ => None,
+    };
     let mut bytes = Gathered::default();
     let (mut goal, mut deadline) = (PROGRESS_BYTES, Instant::now() + PROGRESS_WAIT);
     while !body.is_end_stream()
@@ -168,6 +185,7 @@ pub async fn read_body(
             (goal, deadline) = (size + PROGRESS_BYTES, Instant::now() + PROGRESS_WAIT);
         }
     }
+    drop(arriving);
     encoding.decompress(bytes.take(), bytes_max, room).await
 }
 

@@ -109,7 +109,8 @@ fn decompressed(
     stream::try_unfold(
         (Messages::new(body), None, room),
         move |(mut messages, mut next, room)| async move {
-            let data = if let Some(message) = next.take() {
+            // The stack takes room for the message as it reads it, so the largest one would not fit beside its own.
+            let data = if let Some((message, _taken)) = next.take() {
                 message
             } else if let Some(data) = messages.data().await? {
                 data
@@ -123,7 +124,7 @@ fn decompressed(
                         messages.check_whole()?;
                         taken.fit(message.len())?;
                         let prefix = prefix(0, &message);
-                        next = Some(Bytes::from_owner(Counted(message, taken)));
+                        next = Some((message, taken));
                         prefix
                     }
                     Some(plain) => Bytes::copy_from_slice(&plain),
@@ -167,18 +168,6 @@ fn compressed(
             Ok(Some((Frame::data(framed), Some((messages, turns)))))
         },
     )
-}
-
-/// A decompressed message keeps its room until the stack has copied it.
-struct Counted(
-    Bytes,
-    #[expect(dead_code, reason = "it is only dropped")] Room,
-);
-
-impl AsRef<[u8]> for Counted {
-    fn as_ref(&self) -> &[u8] {
-        &self.0
-    }
 }
 
 /// Splits a body into its messages. As a body, it has the rest of the message that has begun.

@@ -68,7 +68,7 @@ impl TableApi {
         &self,
         request: &Request<v1::WatchKeysRequest>,
         partitions: usize,
-    ) -> Result<(Share, Taken), Error> {
+    ) -> Result<(Share, Arc<Taken>), Error> {
         let client = Client::of(request.extensions());
         // A watch keeps its key, and over HTTP also its headers.
         let mut bytes = request.get_ref().encoded_len();
@@ -81,12 +81,10 @@ impl TableApi {
         fitting.map_err(|_| Error::Overloaded {
             limit: "partitions of watches, which --watches-max bounds",
         })?;
-        let connection = Taken::new(&self.connections, &client);
-        if !client.holds(Kind::WatchingConnections) {
-            connection.add(1).map_err(|_| Error::Overloaded {
-                limit: "connections with watches, which --connections-max bounds",
-            })?;
-        }
+        let connection = client.watching(&self.connections);
+        let connection = connection.map_err(|_| Error::Overloaded {
+            limit: "connections with watches, which --connections-max bounds",
+        })?;
         Ok((share, connection))
     }
 

@@ -14,7 +14,7 @@ pub enum Budget {
     InFlight,
     /// As much again, for records that other nodes forward.
     Forwarded,
-    /// `--receive-bytes`. Nobody waits for it: requests are refused.
+    /// `--receive-bytes`. Requests wait for it only for a while, and are then refused.
     Receive,
     /// A quarter as much again, for bytes that HTTP holds for calls that wait.
     Unread,

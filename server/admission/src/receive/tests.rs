@@ -1,7 +1,8 @@
 //! Requests with bodies that come bit by bit, in front of a handler that the tests play.
 
-use futures::FutureExt as _;
+use bytes::Bytes;
 use http::Response;
+use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 use proptest::prelude::*;
 use tokio::{sync::mpsc, time::timeout};
@@ -10,7 +11,11 @@ use tonic::Code;
 use tonic_types::StatusExt as _;
 use tower_test::mock;
 
-use super::{super::methods::tests::methods, *};
+use super::{
+    super::methods::tests::methods,
+    body::{Messages, PREFIX_BYTES, PROGRESS_WAIT, PROGRESS_WAITS_MAX},
+    *,
+};
 
 const PRODUCE: &str = "/kelda.v1.ProduceService/Produce";
 const PRODUCE_STREAM: &str = "/kelda.v1.ProduceService/ProduceStream";
@@ -327,6 +332,23 @@ async fn a_health_check_takes_no_room_however_many_messages_it_has() {
         let refused = call.receive(message(PREFIX_BYTES)).await.unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument);
         assert_eq!(fixture.taken(), 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_request_waits_for_room_instead_of_being_refused() {
+    for path in [PRODUCE, PRODUCE_STREAM] {
+        let mut fixture = Fixture::new();
+        let taken = fixture.room.take(&Arc::default(), 90 * KIB).unwrap();
+        let mut call = fixture.call(path, &Arc::default()).await;
+        let mut first = message(70 * KIB);
+        let rest = first.split_off(KIB);
+        call.receive(first).await.unwrap();
+        let draining = async {
+            sleep(10 * LOOK_AGAIN).await;
+            drop(taken);
+        };
+        tokio::join!(call.receive(rest), draining).0.unwrap();
     }
 }
 

@@ -107,14 +107,18 @@ impl Site {
 
 /// The room and the turns of a request. They are first used after its authentication, so they are those of its principal.
 pub(super) fn room(stack: &Arc<ClientStack>, late: LateClient) -> Room {
+    let (of_queue, of_turns) = ((Arc::clone(stack), late.clone()), late.clone());
+    let queue = move |bytes| -> BoxFuture<'static, Box<dyn Send>> {
+        let received = of_queue.0.received(of_queue.1.get());
+        Box::pin(async move { Box::new(received.queue(bytes).await) as Box<dyn Send> })
+    };
     let (stack, received) = (Arc::clone(stack), OnceLock::new());
-    let of_turns = late.clone();
     let resize = move |bytes| {
         received
             .get_or_init(|| stack.received(late.get()))
             .fit(bytes)
     };
-    Room::new(resize).with_turns(move || {
+    Room::new(resize).with_queue(queue).with_turns(move || {
         let client = Arc::clone(of_turns.get());
         Box::pin(async move { Box::new(client.turn().await) as Box<dyn Send> })
     })

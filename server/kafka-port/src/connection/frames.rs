@@ -51,6 +51,10 @@ impl<'a> Frames<'a> {
     ) -> Result<Bytes, End> {
         let prefix = timeout(IDLE_MAX, self.prefix()).await;
         let size = frame_size(prefix.map_err(|_| End::Idle)??, limit)?;
+        let _arriving = match room {
+            Some(room) => room.queue(size).await,
+            None => None,
+        };
         let mut frame = Vec::new();
         while frame.len() < size {
             // A busy producer gets all at once. Others hold little while they wait for the rest, and little is copied.
