@@ -10,7 +10,7 @@ use std::{
     collections::VecDeque,
     pin::Pin,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     task::{Context, Poll, ready},
@@ -75,6 +75,8 @@ pub struct Answer {
     is_large: AtomicBool,
     /// See [`AnswerLayer::of_translations`].
     is_translated: bool,
+    /// That of its translation, which takes the pieces of this one at once and sends its own at the pace of the link.
+    outer: OnceLock<Arc<Answer>>,
     metrics: Arc<Metrics>,
 }
 
@@ -152,11 +154,15 @@ impl Answer {
 
     /// How many pieces the client has taken: it reads while this grows.
     pub fn pieces_sent(&self) -> usize {
-        self.pieces_sent.load(Relaxed)
+        self.pieces_sent.load(Relaxed) + self.outer.get().map_or(0, |it| it.pieces_sent())
     }
 
     /// Whether HTTP/2 has pieces that the client has not taken.
     pub fn is_sending(&self) -> bool {
+        self.has_pieces() || self.outer.get().is_some_and(|it| it.has_pieces())
+    }
+
+    fn has_pieces(&self) -> bool {
         self.sending.load(Relaxed) > 0
     }
 
@@ -274,6 +280,7 @@ impl AnswerLayer {
             lean: Arc::clone(&self.lean),
             is_large: AtomicBool::new(false),
             is_translated: self.is_translated,
+            outer: OnceLock::new(),
             metrics: Arc::clone(&self.metrics),
         })
     }
@@ -312,7 +319,9 @@ where
     fn call(&mut self, mut request: Request<Q>) -> Self::Future {
         let client = Client::of(request.extensions());
         let answer = self.layer.answer(client);
-        request.extensions_mut().insert(Arc::clone(&answer));
+        if let Some(outer) = request.extensions_mut().insert(Arc::clone(&answer)) {
+            answer.outer.get_or_init(|| outer);
+        }
         AnswerFuture {
             inner: self.inner.call(request),
             answer: Some(answer),
@@ -400,7 +409,7 @@ impl<B: Body<Data = Bytes>> Body for AnswerBody<B> {
         }
         if this.end.is_some() {
             answer.sent.register(cx.waker());
-            if answer.is_sending() {
+            if answer.has_pieces() {
                 return Poll::Pending;
             }
             return Poll::Ready(this.end.take().flatten().map(Ok));
@@ -429,7 +438,7 @@ impl<B: Body<Data = Bytes>> Body for AnswerBody<B> {
     fn is_end_stream(&self) -> bool {
         self.rest.is_empty()
             && self.end.is_none()
-            && self.answer.as_ref().is_none_or(|it| !it.is_sending())
+            && self.answer.as_ref().is_none_or(|it| !it.has_pieces())
             && self.inner.is_end_stream()
     }
 

@@ -209,3 +209,19 @@ async fn a_message_of_several_buffers_has_one_room_and_is_whole_before_the_end()
     assert!(next(&mut body).await.is_trailers());
     assert_eq!(layer.pool.taken(), 0);
 }
+
+#[tokio::test]
+async fn a_handler_sees_the_progress_of_its_translation() {
+    let layer = AnswerLayer::new(Metrics::new("1"), 2 << 20);
+    let mut translation = answered(&layer, 100 * KIB).await;
+    let mut request = Request::new(());
+    let outer = translation.answer.clone().unwrap();
+    request.extensions_mut().insert(outer);
+    let handler = service_fn(async |_| Ok::<_, Infallible>(Response::new(())));
+    let response = layer.layer(handler).oneshot(request).await.unwrap();
+    let answer = response.into_body().answer.unwrap();
+    let piece = next(&mut translation).await;
+    assert_eq!((answer.is_sending(), answer.pieces_sent()), (true, 0));
+    drop(piece);
+    assert_eq!((answer.is_sending(), answer.pieces_sent()), (false, 1));
+}
