@@ -7,6 +7,8 @@ use tokio::time::Instant;
 /// Two heartbeats fit into the longest silence, which leaves a second of the ten in which a silent peer must be noticed.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(4);
 const SILENCE_MAX: Duration = Duration::from_secs(9);
+/// The bytes that move may be those of other streams, beside a member that hangs.
+const EXCUSE_MAX: Duration = Duration::from_secs(120);
 
 /// The times of a stream.
 #[derive(Clone, Copy, Debug)]
@@ -21,6 +23,7 @@ pub(super) struct Times {
 pub(super) struct Liveness {
     pub(super) times: Times,
     heard: Instant,
+    excused: Instant,
     /// Since when records wait for a member that does nothing.
     blocked: Option<Instant>,
 }
@@ -52,6 +55,7 @@ impl Liveness {
         Self {
             times,
             heard: Instant::now(),
+            excused: Instant::now(),
             blocked: None,
         }
     }
@@ -62,7 +66,7 @@ impl Liveness {
 
     /// Its connection has moved slowly at that time, so its heartbeats may wait behind other bytes.
     pub(super) fn excuse_until(&mut self, moved: Instant) {
-        self.heard = self.heard.max(moved);
+        self.excused = moved.min(self.heard + EXCUSE_MAX);
     }
 
     /// The member has sent a credit, a commit or a settle.
@@ -72,7 +76,7 @@ impl Liveness {
 
     /// When the member has been silent for too long.
     pub(super) fn deadline(&self) -> Instant {
-        self.heard + self.times.silence
+        self.heard.max(self.excused) + self.times.silence
     }
 
     pub(super) fn pace(&mut self, is_blocked: bool) -> Pace {
@@ -81,6 +85,22 @@ impl Liveness {
             Some(time) if time >= self.times.processing => Pace::TimedOut,
             Some(time) if time >= self.times.processing / 2 => Pace::Stalled,
             _ => Pace::Fine,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_link_excuses_a_silent_member_but_not_without_end() {
+        let mut liveness = Liveness::new(Times::new(SILENCE_MAX, SILENCE_MAX));
+        let began = Instant::now();
+        for moved in [EXCUSE_MAX / 2, EXCUSE_MAX, EXCUSE_MAX * 2] {
+            liveness.excuse_until(began + moved);
+            let excused = liveness.deadline() - began;
+            assert_eq!(excused, moved.min(EXCUSE_MAX) + SILENCE_MAX);
         }
     }
 }
