@@ -22,6 +22,10 @@ const CONSUMERS_BYTES_MAX: usize = 16 << 10;
 const LIST_BYTES_MAX: usize = 2 << 10;
 /// A name counts for at least so many, since it takes more memory than bytes.
 const NAME_BYTES_MIN: usize = 32;
+/// In a full table, the consumers of a queue may still grow to so many bytes.
+const CONSUMERS_BYTES_MIN: usize = 512;
+/// A token holds records for so long after its expiry. Its owner may renew it late, or make one for each run of a weekly job.
+pub(super) const EXPIRY_GRACE_MS: i64 = 8 * 24 * 60 * 60 * 1000;
 
 impl ConsumerGroup {
     /// Stores that a caller asks the queue of this name for these topics, if the cluster speaks a protocol version that has this.
@@ -107,21 +111,20 @@ impl ConsumerGroup {
     /// data of release 0.3, it cannot tell.
     pub fn is_abandoned(&self, (name, topic): (&str, &str), access: &Access) -> bool {
         let (queue, records) = (Resource::ConsumerGroup(name), Resource::Topic(topic));
+        let wall_ms = self.now.wall_ms.saturating_sub(EXPIRY_GRACE_MS);
         let has_a_right = |consumer: &QueueConsumer| {
             // One without topics has set the queue up for workers that may still come.
             let has_set_up = consumer.topics.is_empty();
-            identities(consumer, access, self.now.wall_ms)
-                .iter()
-                .any(|it| {
-                    let may = |operation, resource| access.allows(it, operation, resource);
-                    let has_queue = may(Consume, queue) || (has_set_up && may(Manage, queue));
-                    (has_queue && may(Consume, records)) || may(Manage, records)
-                })
+            identities(consumer, access, wall_ms).iter().any(|it| {
+                let may = |operation, resource| access.allows(it, operation, resource);
+                let has_queue = may(Consume, queue) || (has_set_up && may(Manage, queue));
+                (has_queue && may(Consume, records)) || may(Manage, records)
+            })
         };
         let consumers = &self.settings.consumers;
         !consumers.is_empty()
             && !consumers.iter().any(has_a_right)
-            && !Audience::of(name, access, self.now.wall_ms).has_worker(topic, access)
+            && !Audience::of(name, access, wall_ms).has_worker(topic, access)
     }
 
     /// Removes Kafka's members once none of its stored workers may be one. Their sessions could last for another half hour.
@@ -142,17 +145,24 @@ impl ConsumerGroup {
     pub(super) fn put_consumer(&mut self, mut consumer: QueueConsumer) {
         keep_fitting(&mut consumer.groups);
         keep_fitting(&mut consumer.topics);
+        let is_full = self.is_table_full();
         if self.settings.consumers.contains(&consumer)
-            || self.is_table_full()
+            || (is_full && self.settings.consumers.is_empty())
             || Principal::parse(&consumer.principal).is_err()
         {
             return;
         }
         let all = &mut self.settings.consumers;
+        let bytes_of = |all: &[QueueConsumer]| all.iter().map(consumer_bytes).sum::<usize>();
+        // A full table must store a new worker too, or the queue would count as abandoned when the earlier ones are revoked.
+        let bytes_max = match is_full {
+            true => bytes_of(all).max(CONSUMERS_BYTES_MIN),
+            false => CONSUMERS_BYTES_MAX,
+        };
         all.retain(|it| it.principal != consumer.principal);
         all.push(consumer);
-        let mut bytes: usize = all.iter().map(consumer_bytes).sum();
-        while bytes > CONSUMERS_BYTES_MAX {
+        let mut bytes = bytes_of(all);
+        while bytes > bytes_max && all.len() > 1 {
             bytes -= consumer_bytes(&all.remove(0));
         }
         self.changed.insert(Key::Settings);

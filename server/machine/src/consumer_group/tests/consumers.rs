@@ -232,6 +232,39 @@ fn a_queue_is_abandoned_once_no_worker_and_no_owner_of_the_topic_is_left() {
 }
 
 #[test]
+fn a_revoked_token_ends_a_hold_at_once_and_an_expired_one_after_its_grace() {
+    let team = "token-group:team";
+    let grants = [(team, Consume, QUEUE), (team, Consume, TOPIC)];
+    let is_abandoned = |principal, wall_ms| {
+        let mut rig = queue();
+        call(&mut rig, principal, &[], &grants);
+        rig.now.wall_ms = wall_ms;
+        let own = grants.map(|(_, operation, resource)| (principal, operation, resource));
+        rig.outline().is_abandoned(("group", "t"), &access(&own))
+    };
+    assert!(is_abandoned("token:revoked", NOW_MS));
+    let end_ms = NOW_MS + crate::consumer_group::consumers::EXPIRY_GRACE_MS;
+    assert!(!is_abandoned("token:expired", end_ms - 1));
+    assert!(is_abandoned("token:expired", end_ms));
+}
+
+#[test]
+fn a_queue_in_a_full_table_remembers_its_next_worker() {
+    let mut rig = queue();
+    call(&mut rig, "cert:a", &[], &[]);
+    let grants = [("cert:b", Admin, Resource::Cluster)];
+    let identity = Identity::parse("cert:b", &[]).unwrap();
+    rig.group.advance(rig.now, TABLE_FULL_BYTES);
+    rig.group.note_consumer(
+        ("group", None),
+        &identity,
+        &access(&grants),
+        protocol::THIRD,
+    );
+    assert!(!rig.group.is_abandoned(("group", "t"), &access(&grants)));
+}
+
+#[test]
 fn a_full_table_has_room_for_a_payer_that_has_little_in_it() {
     let (mut table, mut payers) = (crate::table::Table::default(), Payers::default());
     let mut put = |group: &str, worker: &str, bytes: usize| {
