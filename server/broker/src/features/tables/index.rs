@@ -13,9 +13,17 @@ use std::{
 };
 
 use kelda_consensus::{PartitionGroup, PartitionView};
-use kelda_machine::{key_index::KeyIndex, share};
+use kelda_machine::{
+    access::Access,
+    key_index::KeyIndex,
+    share::{self, Accounts},
+};
 use kelda_proto::v1::ErrorReason;
-use kelda_types::{Offset, lock::Locked as _};
+use kelda_types::{
+    Offset,
+    access::{Operation, Scope},
+    lock::Locked as _,
+};
 use tokio::{sync::Notify, time::timeout};
 
 use crate::{
@@ -42,8 +50,8 @@ pub(super) struct Budget {
     pub(super) limit_bytes: u64,
     /// Indexes are dropped only far beyond this.
     loaded_bytes: u64,
-    /// Whether tenants share it. Then its last eighth is for small indexes.
-    is_shared: bool,
+    /// The bytes of each tenant, if tenants share it. Then its last eighth is for those that have little.
+    accounts: Option<Mutex<Accounts>>,
     keys: AtomicU64,
     bytes: AtomicU64,
 }
@@ -79,6 +87,7 @@ pub(super) struct Loaded {
     deleted: HashSet<u128>,
     /// The keys and bytes that the budget counts for it.
     charged: (u64, u64),
+    owner: u64,
 }
 
 impl Budget {
@@ -86,7 +95,7 @@ impl Budget {
         Self {
             limit_bytes: config.key_index_bytes,
             loaded_bytes: config.key_index_bytes.max(config.unlimited_key_index_bytes),
-            is_shared,
+            accounts: is_shared.then(Mutex::default),
             keys: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
         }
@@ -107,8 +116,20 @@ impl Budget {
     }
 }
 
+/// The tenant of a table. A topic stores none, but a tenant can make many only by a grant on a prefix.
+pub(super) fn owner_of(topic: &str, access: &Access) -> u64 {
+    let prefixes = access.grants().map(|it| it.permission).filter(|it| {
+        it.scope == Scope::TopicPrefix
+            && matches!(it.operation, Operation::Create | Operation::Manage)
+            && !it.name.is_empty()
+            && topic.starts_with(&*it.name)
+    });
+    let shortest = prefixes.min_by_key(|it| it.name.len());
+    share::owner(shortest.as_ref().map_or(topic, |it| &it.name))
+}
+
 impl Loaded {
-    pub(super) fn new(keys: KeyIndex, budget: Arc<Budget>) -> Self {
+    pub(super) fn new(keys: KeyIndex, budget: Arc<Budget>, owner: u64) -> Self {
         Self {
             keys,
             end: Offset(0),
@@ -119,6 +140,7 @@ impl Loaded {
             certain_from: Offset(0),
             deleted: HashSet::new(),
             charged: (0, 0),
+            owner,
         }
     }
 
@@ -154,11 +176,12 @@ impl Loaded {
     /// Whether the budget lets it grow by so many bytes.
     fn has_room(&self, bytes: u64) -> bool {
         let (size, taken) = (self.budget.limit_bytes, self.budget.bytes());
-        if !self.budget.is_shared {
+        let Some(accounts) = &self.budget.accounts else {
             return taken + bytes <= size;
-        }
+        };
+        let own = || accounts.locked().of(self.owner);
         let limit = share::unreserved(size as usize);
-        share::counted(limit, taken as usize, || self.charged.1 as usize) + bytes as usize <= limit
+        share::counted(limit, taken as usize, own) + bytes as usize <= limit
     }
 
     fn charge(&mut self, keys: u64, bytes: u64) {
@@ -167,6 +190,11 @@ impl Loaded {
         budget.keys.fetch_add(keys.wrapping_sub(old_keys), Relaxed);
         let added = bytes.wrapping_sub(old_bytes);
         budget.bytes.fetch_add(added, Relaxed);
+        if let Some(accounts) = budget.accounts.as_ref().filter(|_| added != 0) {
+            let mut accounts = accounts.locked();
+            accounts.add(self.owner, bytes as usize);
+            accounts.remove(self.owner, old_bytes as usize);
+        }
     }
 }
 
@@ -369,6 +397,24 @@ mod tests {
             budget.bytes.store(mebibytes << 20, Relaxed);
             assert_eq!(budget.is_far_exceeded(), is_dropped, "{mebibytes}");
         }
+    }
+
+    #[test]
+    fn a_tenant_with_many_tables_leaves_the_reserve_to_others() {
+        let config = crate::Config {
+            key_index_bytes: 8000,
+            ..crate::Config::default()
+        };
+        let budget = Arc::new(Budget::new(&config, true));
+        let filled = |owner| {
+            let mut loaded = Loaded::new(KeyIndex::new(false), Arc::clone(&budget), owner);
+            while loaded.has_room(1) {
+                loaded.charge(0, loaded.charged.1 + 1);
+            }
+            loaded
+        };
+        let tables = [1, 1, 1, 2].map(filled);
+        assert_eq!(tables.each_ref().map(|it| it.charged.1), [7000, 0, 0, 500]);
     }
 
     #[test]

@@ -45,6 +45,7 @@ pub(super) struct Indexer<'a> {
     pub(super) index: &'a Index,
     pub(super) reader: &'a Reader,
     pub(super) budget: &'a Arc<Budget>,
+    pub(super) owner: u64,
     pub(super) settings: Settings,
     /// When the restore of the topic began; 0: there was none.
     pub(super) restore_time_ms: i64,
@@ -65,7 +66,7 @@ impl Indexer<'_> {
     pub(super) async fn run(&self) {
         loop {
             let keys = KeyIndex::new(self.settings.has_history);
-            let loaded = Some(Loaded::new(keys, Arc::clone(self.budget)));
+            let loaded = Some(Loaded::new(keys, Arc::clone(self.budget), self.owner));
             let failure = None;
             self.index.change(|it| *it = State { loaded, failure });
             // Both may end anywhere, since the index is discarded.

@@ -18,7 +18,7 @@ use tokio::{
 use super::{
     Tables,
     expiry::{BEFORE_RESTORE, steady_ms},
-    index::State,
+    index::{State, owner_of},
     indexer::{Indexer, Settings},
 };
 use crate::{
@@ -98,6 +98,7 @@ impl Tables {
                     index,
                     reader: &self.reader,
                     budget: &self.budget,
+                    owner: owner_of(&log.topic, self.lookup.catalog().access()),
                     settings,
                     restore_time_ms,
                 };
