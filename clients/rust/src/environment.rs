@@ -2,7 +2,7 @@
 
 use std::env::{self, VarError};
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use http::Uri;
 
@@ -85,11 +85,21 @@ fn value(variables: Variables<'_>, name: &str) -> Result<Option<String>, Error> 
 }
 
 fn file(variables: Variables<'_>, name: &str) -> Result<Option<PathBuf>, Error> {
-    let path = value(variables, name)?.map(PathBuf::from);
+    let path = value(variables, name)?.map(|it| from_home(variables, &it));
     match path.as_ref().map(std::fs::metadata) {
         // The variable may hold the secret itself by mistake, so the error does not show it.
         Some(Err(error)) => Err(unusable(format!("{name} must name a file: {error}"))),
         _ => Ok(path),
+    }
+}
+
+/// No shell has expanded a variable from a file. A file that exists under the very name is the one.
+fn from_home(variables: Variables<'_>, path: &str) -> PathBuf {
+    let (first, rest) = path.split_once('/').unwrap_or((path, ""));
+    let is_meant = matches!(first, "~" | "$HOME" | "${HOME}") && !Path::new(path).exists();
+    match variables("HOME") {
+        Ok(home) if is_meant => Path::new(&home).join(rest.trim_start_matches('/')),
+        _ => path.into(),
     }
 }
 
@@ -119,6 +129,16 @@ mod tests {
             let found = all.iter().find(|it| it.0 == name);
             found.map(|it| it.1.to_owned()).ok_or(VarError::NotPresent)
         })
+    }
+
+    #[test]
+    fn a_path_may_begin_with_the_home_directory() {
+        let home = ("HOME", FILE.strip_suffix("/Cargo.toml").unwrap());
+        let plain = options(&[("KELDA_CA_FILE", FILE)]).unwrap();
+        for path in ["~/Cargo.toml", "$HOME/Cargo.toml", "${HOME}//Cargo.toml"] {
+            let read = options(&[home, ("KELDA_CA_FILE", path)]).unwrap();
+            assert_eq!(read.tls, plain.tls);
+        }
     }
 
     #[test]

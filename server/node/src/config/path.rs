@@ -1,16 +1,14 @@
 //! Paths where no shell has expanded them: in the file, in variables, and in `--flag=~/name`.
 
 use std::{
-    env,
     ffi::OsStr,
     os::unix::ffi::OsStrExt as _,
     path::{Path, PathBuf},
 };
 
-use super::text::{clean, is_blank};
+pub use kelda_types::parse::home::from_home;
 
-/// Names of the home directory.
-const HOME: [&str; 3] = ["~", "$HOME", "${HOME}"];
+use super::text::{clean, is_blank};
 
 /// The file that a value names. A file that exists under the very name that was typed is the one.
 pub fn file(typed: &OsStr) -> PathBuf {
@@ -50,20 +48,13 @@ pub fn directory(text: &str) -> Result<PathBuf, String> {
     Ok(text.into())
 }
 
-/// The path that a text names, if it begins with the home directory.
-pub fn from_home(text: &str) -> Option<PathBuf> {
-    let (first, rest) = text.split_once('/').unwrap_or((text, ""));
-    let home = HOME.contains(&first).then(env::home_dir)??;
-    Some(home.join(rest.trim_start_matches('/')))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn only_the_home_directory_is_expanded() {
-        let home = env::home_dir().expect("the user has one");
+        let home = std::env::home_dir().expect("the user has one");
         for text in ["~/a", "~//a", "$HOME/a", "${HOME}/a"] {
             assert_eq!(directory(text), Ok(home.join("a")), "{text}");
         }

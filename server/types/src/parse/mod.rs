@@ -4,6 +4,7 @@
 
 pub mod duration;
 mod epoch;
+pub mod home;
 pub mod number;
 pub mod size;
 pub mod start;

@@ -1,7 +1,9 @@
 //! TLS towards a collector. A file that cannot be used fails the export: there is no fallback to weaker settings.
 
+use std::path::Path;
+
 use kelda_tls::{Invalid, pem};
-use kelda_types::parse::text::decode;
+use kelda_types::parse::{home::from_home, text::decode};
 use rustls::{ClientConfig, RootCertStore};
 
 use crate::otlp::collector::{Collector, PemFile};
@@ -55,7 +57,9 @@ pub(super) fn config(collector: &Collector) -> Result<Option<ClientConfig>, Erro
 
 fn read<T>(file: &PemFile, parse: impl FnOnce(&str) -> Result<T, Invalid>) -> Result<T, Error> {
     let unreadable = |error| Error::Unreadable(file.variable.clone(), error);
-    let bytes = std::fs::read(&file.path).map_err(unreadable)?;
+    // A file that exists under the very name is the one.
+    let meant = from_home(&file.path).filter(|_| !Path::new(&file.path).exists());
+    let bytes = std::fs::read(meant.unwrap_or_else(|| (&file.path).into())).map_err(unreadable)?;
     if let Some(advice) = pem::keystore_advice(&bytes) {
         return Err(unreadable(std::io::Error::other(advice)));
     }
