@@ -110,9 +110,9 @@ pub(crate) struct Produce {
     /// Maximum size of a batch before compression
     #[arg(long, value_name = "SIZE", default_value = "256KiB", value_parser = batch_size)]
     batch_bytes: usize,
-    /// How long to retry until a record is acknowledged, across lost connections, broker restarts and a missing grant
-    #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
-    delivery_timeout: Duration,
+    /// How long to retry until a record is acknowledged, across lost connections, broker restarts and a missing grant [default: 30s, and longer on a slow link]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    delivery_timeout: Option<Duration>,
     /// Fail if the topic has another id: it was deleted and created again
     #[arg(long, value_name = "ID")]
     topic_id: Option<u64>,
@@ -229,9 +229,14 @@ impl Produce {
     /// How long a line waits for a grant that was removed while the command runs.
     fn refusal_time_max(&self, options: &ClientOptions) -> Duration {
         if options.is_timeout_given {
-            return self.delivery_timeout.min(options.timeout);
+            return self.delivery_timeout().min(options.timeout);
         }
+        self.delivery_timeout()
+    }
+
+    fn delivery_timeout(&self) -> Duration {
         self.delivery_timeout
+            .unwrap_or(kelda_client::soft_timeout(30))
     }
 
     fn producer_options(&self) -> ProducerOptions {
@@ -243,11 +248,7 @@ impl Produce {
             },
             compression: self.compression.into(),
             batch_bytes: self.batch_bytes,
-            delivery_timeout: match self.delivery_timeout.as_millis() {
-                // The default, which a slow link extends.
-                30_000 => kelda_client::soft_timeout(30),
-                _ => self.delivery_timeout,
-            },
+            delivery_timeout: self.delivery_timeout(),
             // --timeout limits it.
             ack_timeout: Duration::MAX,
             topic_id: self.topic_id,
