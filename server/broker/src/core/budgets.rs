@@ -19,7 +19,7 @@ pub struct Budgets {
 impl Default for Budgets {
     fn default() -> Self {
         Self {
-            // However much one client has to decompress, permits remain for others.
+            // However much one client has to decompress, permits remain for others. With fewer, others wait behind its turns.
             decompressions: kelda_admission::TURNS_MAX + 2,
             scans: 4,
             // Two of the largest batches.

@@ -71,7 +71,8 @@ impl Config {
             self.watches_max.saturating_mul(WATCH_BYTES),
             CHANGES_BYTES,
             budgets.decompressions * batch_bytes,
-            budgets.scans * DECOMPRESSED_BYTES_MAX,
+            // Filters and compaction each have so many.
+            2 * budgets.scans * DECOMPRESSED_BYTES_MAX,
             budgets.page_cache_bytes,
             budgets.schema_cache_bytes,
             if_used(has_tier, self.tier.read_bytes),
