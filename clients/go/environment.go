@@ -111,8 +111,22 @@ func (e *environment) file(name string) (*string, *Error) {
 	if path == "" {
 		return nil, nil
 	}
+	path = fromHome(path)
 	if _, err := os.Stat(path); err != nil {
 		return nil, invalid("%s must be the path of a file: %v", name, errors.Unwrap(err)).because(errors.Unwrap(err))
 	}
 	return &path, nil
+}
+
+// fromHome expands the home directory, as no shell has done for a file of variables. A file with that very name wins.
+func fromHome(path string) string {
+	first, rest, _ := strings.Cut(path, "/")
+	if _, err := os.Lstat(path); err == nil || !slices.Contains([]string{"~", "$HOME", "${HOME}"}, first) {
+		return path
+	}
+	home, err := os.UserHomeDir()
+	if err != nil {
+		return path
+	}
+	return home + "/" + rest
 }

@@ -42,6 +42,22 @@ async def environment(case: Case) -> None:
 
 
 @scenario(cluster="secure")
+async def home_in_variables(case: Case) -> None:
+    """No shell expands a file of variables, such as that of systemd."""
+    cluster, topic = case.cluster, await case.topic(replicas=1)
+    paths = Files(case, token_file=await cluster.token(case.name, f"--produce={topic}")).paths
+    ca, token = paths["ca_file"], paths["token_file"]
+    variables = {"HOME": str(ca.parent), "KELDA_SERVER": cluster.addresses[0]}
+    for ca_home, token_home in ("~", "$HOME"), ("${HOME}", "~/"):
+        files = {"KELDA_CA_FILE": f"{ca_home}/{ca.name}", "KELDA_TOKEN_FILE": f"{token_home}/{token.name}"}
+        driver = await case.driver(None, variables=variables | files)
+        await driver.call("connect", from_env=True, timeout_ms=PATIENCE_MS)
+        await driver.call("append", topic=topic, records=[record("allowed")])
+    driver = await case.driver(None, variables=variables | {"KELDA_CA_FILE": f"~{ca.name}"})
+    is_error("the home of another user", await driver.error("connect", from_env=True), **INVALID)
+
+
+@scenario(cluster="secure")
 async def addresses(case: Case) -> None:
     (first, second, _), driver = case.cluster.addresses, await case.driver(None)
     for servers in ([f"ftp://{first}"], ["http://127.0.0.1"], [f"https://{first}", f"http://{second}"]):

@@ -1,12 +1,15 @@
 // Options from the variables that the command line reads.
 
 import { existsSync } from "node:fs";
+import { homedir } from "node:os";
 import type { ClientOptions } from "./client.js";
 import { invalid } from "./errors.js";
 import { addresses } from "./net/channel.js";
 import { asksForTls, hostAndPort } from "./net/connection.js";
 
 type Variables = Record<string, string | undefined>;
+
+const HOME = /^(~|\$HOME|\$\{HOME})(?=\/|$)/;
 
 /** Fills in the addresses, TLS and the token, as far as the checked options lack them. */
 export function withEnvironment(
@@ -51,7 +54,9 @@ function text(variables: Variables, name: string): string | undefined {
 }
 
 function file(variables: Variables, name: string): string | undefined {
-  const path = text(variables, name);
+  const typed = text(variables, name);
+  // No shell has expanded a file of variables, such as that of systemd.
+  const path = typed && !existsSync(typed) ? typed.replace(HOME, () => homedir()) : typed;
   // The variable may hold the secret itself by mistake, so the error does not show it.
   if (path && !existsSync(path)) throw invalid(`${name} must name a file that exists`);
   return path;

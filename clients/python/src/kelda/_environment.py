@@ -48,6 +48,11 @@ def _tls() -> Tls | None:
 
 def _file(name: str) -> str | None:
     path = _variable(name)
+    if path is not None and not os.path.lexists(path):
+        # No shell has expanded a file of variables, such as that of systemd.
+        first, _, rest = path.partition("/")
+        if first in {"~", "$HOME", "${HOME}"}:
+            path = os.path.expanduser(f"~/{rest}")
     # The error does not show the value, which may be a secret in place of its file.
     require(path is None or os.path.exists(path), f"{name} must be the name of a file that exists")
     return path

@@ -4,6 +4,7 @@ import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.Map;
+import java.util.Set;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 
@@ -20,6 +21,7 @@ final class Environment {
   private static final String SERVER = "KELDA_SERVER";
   private static final String TOKEN = "KELDA_TOKEN";
   private static final String TOKEN_FILE = "KELDA_TOKEN_FILE";
+  private static final Set<String> HOME = Set.of("~", "$HOME", "${HOME}");
 
   private final Map<String, String> variables;
 
@@ -40,7 +42,7 @@ final class Environment {
     if (text(name).isEmpty()) {
       return null;
     }
-    Path file = Path.of(text(name));
+    Path file = fromHome(text(name));
     if (!Files.isReadable(file)) {
       throw new IllegalArgumentException(name + " must be the path of a readable file");
     }
@@ -72,6 +74,17 @@ final class Environment {
     return Stream.of(SERVER, CA_FILE, CERT_FILE, KEY_FILE, TOKEN, TOKEN_FILE)
         .filter(name -> !text(name).isEmpty())
         .collect(Collectors.joining(", "));
+  }
+
+  /** No shell has expanded a file of variables. A file with that very name wins. */
+  private Path fromHome(String text) {
+    String first = text.split("/", 2)[0];
+    if (!HOME.contains(first) || Files.exists(Path.of(text))) {
+      return Path.of(text);
+    }
+    String home = variables.getOrDefault("HOME", "");
+    return Path.of(
+        home.isEmpty() ? System.getProperty("user.home") : home, text.substring(first.length()));
   }
 
   private String text(String name) {
