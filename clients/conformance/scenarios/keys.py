@@ -37,6 +37,22 @@ async def events(driver: Driver, watch: str, count: int) -> list[str]:
 
 
 @scenario()
+async def many_watches(case: Case) -> None:
+    """They are more than the 256 streams that a broker takes on one connection."""
+    topic = await case.cluster.create_topic(case.name, 1, 1, "--key-index")
+    driver, watches = await case.driver(case.cluster.addresses[:1]), []
+    for number in range(300):
+        watches.append(await driver.open("watch", topic, key=b64(str(number))))
+        same(f"watch {number}", await events(driver, watches[-1], 1), ["current"])
+        # No library may repeat this call, so a wait for a free stream would fail it.
+        await driver.call("append", topic=topic, records=[record("any", "other")])
+    for number in 0, 299:
+        await put(driver, topic, str(number), "new")
+        same("the value beside the watches", value(await get(driver, topic, str(number))), "new")
+        same(f"watch {number}", await events(driver, watches[number], 1), [f"{number}=new"])
+
+
+@scenario()
 async def keys_and_conditions(case: Case) -> None:
     driver, topic = await case.common_driver(), await case.cluster.create_topic(case.name, 1, 3, "--key-index")
     same("an absent key", await get(driver, topic, "k"), None)

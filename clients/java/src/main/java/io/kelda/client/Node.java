@@ -17,7 +17,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicReference;
 
-/** The connection to one address, and the probe that asks whether its node can serve. */
+/** The connections to one address, and the probe that asks whether its node can serve. */
 final class Node {
   private static final long PROBE_MS = 3_000;
 
@@ -46,7 +46,7 @@ final class Node {
 
   private final String address;
   private final Traffic traffic = new Traffic();
-  private final Connection connection;
+  private final Connections connections;
 
   /** For probes that would wait behind an upload. It connects only for them. */
   private final Connection bypass;
@@ -66,7 +66,7 @@ final class Node {
     this.tls = tls;
     this.token = token;
     this.areSlow = areSlow;
-    this.connection = new Connection(address, tls, traffic);
+    this.connections = new Connections(address, tls, traffic);
     this.bypass = new Connection(address, tls, traffic);
   }
 
@@ -82,7 +82,9 @@ final class Node {
       Q first,
       ClientCall.Listener<R> listener) {
     var options = CallOptions.DEFAULT.withStreamTracerFactory(traffic);
-    return start(connection.channel(), method, options, headers, bearer, first, listener);
+    Connections.Slot slot = connections.acquire();
+    ManagedChannel channel = slot.connection().channel();
+    return start(channel, method, options, headers, bearer, first, slot.releasing(listener));
   }
 
   private static <Q, R> ClientCall<Q, R> start(
@@ -113,7 +115,7 @@ final class Node {
 
   /** Asks for the node's status, unless that question is on its way. The future never fails. */
   CompletableFuture<Health> probe() {
-    return probe(connection, probe, areSlow.get() ? SLOW_PROBE_MS : PROBE_MS);
+    return probe(connections.first(), probe, areSlow.get() ? SLOW_PROBE_MS : PROBE_MS);
   }
 
   /** As {@link #probe}, on another connection than that of an upload. */
@@ -144,7 +146,7 @@ final class Node {
   }
 
   boolean isConnected() {
-    return connection.channel().getState(false) == ConnectivityState.READY;
+    return connections.first().channel().getState(false) == ConnectivityState.READY;
   }
 
   boolean isShunned() {
@@ -159,13 +161,13 @@ final class Node {
   /** Gives later calls a new connection, since this one may be dead without having closed. */
   KeldaException fellSilent() {
     shun();
-    connection.channel().enterIdle();
+    connections.enterIdle();
     bypass.channel().enterIdle();
     return KeldaException.timeout(address + " did not answer in time");
   }
 
   void close() {
-    connection.close();
+    connections.close();
     bypass.close();
   }
 
