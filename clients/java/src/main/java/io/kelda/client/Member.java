@@ -107,7 +107,7 @@ public final class Member implements AutoCloseable {
    * Starts no more handlers, signals those that run, waits for them and for the broker to confirm
    * their outcomes, and leaves the consumer group. In a handler or a callback it only stops, since
    * the member may be waiting for that thread. Errors go to {@link #ended}; DEADLINE_EXCEEDED if
-   * the confirms did not come within the client's timeout.
+   * the confirms did not come within the client's timeout, whose default waits for moving bytes.
    *
    * @throws KeldaException the member's error, once, unless a caller has seen it in {@link #ended}
    */

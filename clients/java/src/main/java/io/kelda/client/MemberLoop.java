@@ -72,7 +72,8 @@ final class MemberLoop {
         new Callbacks(nodes, code, session, signal, () -> isStopping, this::prepareStart);
     this.committer = new Committer(nodes, session, signal, reconnectTimeout == Clock.NEVER);
     this.topicCheck = new Worker(nodes, "topics-" + group, true, new MissingTopics(nodes, hello));
-    this.link = subscribe(new Patience(nodes.timeout(), reconnectTimeout, Clock.now()));
+    boolean isElastic = !nodes.hasOwnTimeout() && reconnectTimeout == Clock.NEVER;
+    this.link = subscribe(new Patience(nodes.timeout(), reconnectTimeout, Clock.now(), isElastic));
   }
 
   void stop() {
@@ -88,7 +89,7 @@ final class MemberLoop {
         long wakeAt;
         synchronized (session) {
           step();
-          if (session.isFinished() || Clock.now() >= giveUpAt) {
+          if (session.isFinished() || Clock.now() >= confirmDeadline()) {
             break;
           }
           wakeAt = wakeAt();
@@ -117,10 +118,19 @@ final class MemberLoop {
   private long wakeAt() {
     long due =
         Math.min(
-            Math.min(giveUpAt, isInDoubt ? Clock.NEVER : lostAt),
+            Math.min(confirmDeadline(), isInDoubt ? Clock.NEVER : lostAt),
             link.isOpen() ? heartbeatAt : Clock.NEVER);
     due = Math.min(due, committer.wakeAt());
     return Math.min(due, Math.min(session.wakeAt(), link.call().wakeAt()));
+  }
+
+  /** The last confirms may wait behind records, so the default timeout counts from their bytes. */
+  private long confirmDeadline() {
+    if (giveUpAt == Clock.NEVER || nodes.hasOwnTimeout()) {
+      return giveUpAt;
+    }
+    long afterTransfer = nodes.movedAt() + nodes.timeout();
+    return Math.clamp(afterTransfer, giveUpAt, giveUpAt + Traffic.TRANSFER_MS_MAX);
   }
 
   private Link<SubscribeRequest, SubscribeResponse> subscribe(Patience patience) {

@@ -99,9 +99,12 @@ final class MissingTopics implements Runnable {
     }
   }
 
-  /** It logs no outage, since the member does. */
+  /**
+   * It logs no outage, since the member does. The answer may wait behind the member's records, and
+   * a timeout would cost the member its connection.
+   */
   private <Q, R> R ask(MethodDescriptor<Q, R> method, Q request) {
-    var patience = new Patience(Call.ANSWER_MS, Clock.now());
+    var patience = new Patience(Call.ANSWER_MS, Call.ANSWER_MS, Clock.now(), true);
     try (var link = new Link<>(nodes, method, request, new Signal(), patience, null)) {
       return link.await(request);
     }

@@ -10,8 +10,12 @@ import io.grpc.Status;
 import io.kelda.v1.ConsumeServiceGrpc;
 import io.kelda.v1.GetTopicRequest;
 import io.kelda.v1.GetTopicResponse;
+import io.kelda.v1.GroupMode;
 import io.kelda.v1.RedeliveryCause;
+import io.kelda.v1.SubscribeHello;
+import io.kelda.v1.SubscribeRequest;
 import io.kelda.v1.SubscribeResponse;
+import io.kelda.v1.SubscribeSettle;
 import io.kelda.v1.TopicServiceGrpc;
 import java.io.IOException;
 import java.time.Instant;
@@ -19,6 +23,7 @@ import java.util.Collections;
 import java.util.List;
 import java.util.OptionalInt;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
@@ -65,6 +70,31 @@ class SlowLinkTest {
       assertEquals("", upload.join().getTopic().getName());
       assertEquals(Status.Code.DEADLINE_EXCEEDED, failure(ask(link, TIMEOUT_MS, LARGE)).code());
     }
+  }
+
+  @Test
+  void theCheckOfAMembersTopicsWaitsBehindMovingBytes() throws Exception {
+    var large = GetTopicResponse.newBuilder();
+    large.getTopicBuilder().setName(LARGE.repeat(2));
+    var hello = SubscribeHello.newBuilder();
+    hello.getTopicsBuilder().addNames("t");
+    try (var broker = new ScriptedBroker<>(TopicServiceGrpc.getGetTopicMethod());
+        var link = new SlowLink(broker.address())) {
+      Nodes nodes = nodes(link, Clock.NEVER);
+      var checked = async(new MissingTopics(nodes, hello.build())::check);
+      answer(broker, large.build());
+      assertTrue(checked.whenComplete((result, error) -> nodes.close()).join());
+    }
+  }
+
+  @Test
+  void theFirstWelcomeWaitsBehindMovingBytes() throws Exception {
+    closeAfterAnAck(LARGE, "");
+  }
+
+  @Test
+  void theLastConfirmWaitsBehindMovingBytes() throws Exception {
+    closeAfterAnAck("", LARGE);
   }
 
   @Test
@@ -140,10 +170,61 @@ class SlowLinkTest {
     assertTrue(outbox.advanceEpoch());
   }
 
+  /** The texts make the welcome larger, and a record that comes before the confirm. */
+  private static void closeAfterAnAck(String inWelcome, String beforeConfirm) throws Exception {
+    var welcome = SubscribeResponse.newBuilder();
+    welcome.getWelcomeBuilder().setHeartbeatIntervalMs(1_000).setSilenceMsMax(60_000);
+    welcome.getWelcomeBuilder().setMode(GroupMode.GROUP_MODE_QUEUE).setResumeToken(inWelcome);
+    try (var broker = new ScriptedBroker<>(ConsumeServiceGrpc.getSubscribeMethod());
+        var link = new SlowLink(broker.address())) {
+      Nodes nodes = nodes(link, Clock.NEVER);
+      var builder =
+          new Member.Builder(nodes, ConcurrentHashMap.newKeySet(), new Unseen(), "g", List.of("t"));
+      Member member = builder.mode(Member.Mode.QUEUE).start(record -> {});
+      var stream = broker.accept();
+      stream.send(welcome.build());
+      stream.send(lease(1, ""));
+      var settle = async(() -> nextSettle(stream));
+      CompletableFuture.anyOf(settle, member.ended()).join();
+      member.stop();
+      stream.send(lease(2, beforeConfirm));
+      var confirm = SubscribeResponse.newBuilder();
+      confirm.getConfirmBuilder().setCorrelationId(settle.join().getCorrelationId());
+      stream.send(confirm.build());
+      stream.end.thenRun(stream::finish);
+      member.ended().whenComplete((result, error) -> nodes.close()).join();
+    }
+  }
+
+  private static SubscribeResponse lease(long id, String value) {
+    var message = SubscribeResponse.newBuilder();
+    var records = message.getRecordsBuilder().setTopic("t").setLeaseId(id).setLeaseLeftMs(600_000);
+    records.addRecordsBuilder().setOffset(id).setRecord(Fixtures.record("k", value));
+    return message.build();
+  }
+
+  private static SubscribeSettle nextSettle(
+      ScriptedBroker.Exchange<SubscribeRequest, SubscribeResponse> stream) {
+    try {
+      while (true) {
+        SubscribeRequest request = stream.take();
+        if (request.hasSettle()) {
+          return request.getSettle();
+        }
+      }
+    } catch (InterruptedException e) {
+      throw new AssertionError(e);
+    }
+  }
+
+  private static Nodes nodes(SlowLink link, long followTimeout) throws IOException {
+    var tls = new Tls(false, null, null, null);
+    return new Nodes(List.of(link.address()), tls, Token.NONE, TIMEOUT_MS, followTimeout);
+  }
+
   private static CompletableFuture<GetTopicResponse> ask(
       SlowLink link, long followTimeout, String name) throws IOException {
-    var tls = new Tls(false, null, null, null);
-    var nodes = new Nodes(List.of(link.address()), tls, Token.NONE, TIMEOUT_MS, followTimeout);
+    Nodes nodes = nodes(link, followTimeout);
     var request = GetTopicRequest.newBuilder().setName(name).build();
     return async(() -> new Admin(nodes).repeat(TopicServiceGrpc.getGetTopicMethod(), request))
         .whenComplete((response, error) -> nodes.close());
