@@ -26,7 +26,7 @@ type UniqueJob struct {
 
 // AddJob appends a job, unless one with its unique key waits or runs in the queue. GetAdded of the response tells which.
 func (c *Client) AddJob(ctx context.Context, job UniqueJob) (*keldav1.AddJobResponse, error) {
-	encoded, err := encodeRecord(ctx, nil, job.Record)
+	encoded, _, err := encodeRecord(ctx, nil, job.Record)
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -96,6 +97,7 @@ func (r *memberRun) transacted(err *Error) {
 		r.failure = cmp.Or(r.failure, error(err))
 		r.session.AbandonResults()
 	case r.session.HalveTransaction():
+	case isTooLarge(err) && r.session.UntraceTransaction():
 	case err.Reason == ErrAlreadySettled:
 		r.session.Transacted()
 	case slices.Contains(lostReasons, err.Reason):
@@ -110,4 +112,9 @@ func (r *memberRun) transacted(err *Error) {
 			r.session.AbandonResults()
 		}
 	}
+}
+
+// isTooLarge reports whether a size may be the cause of a refusal. The library's own checks give no reason.
+func isTooLarge(err *Error) bool {
+	return err.Code == codes.InvalidArgument && (err.Reason == "" || strings.HasSuffix(string(err.Reason), "_TOO_LARGE"))
 }

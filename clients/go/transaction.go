@@ -112,27 +112,27 @@ func encodeOutputs(ctx context.Context, buffer []byte, all []Output) ([]outputs.
 				return nil, invalid("the partition of an output must be 0 or more")
 			}
 		}
-		longer, err := encodeRecord(ctx, buffer, output.Record)
+		longer, traceHeaders, err := encodeRecord(ctx, buffer, output.Record)
 		if err != nil {
 			return nil, err
 		}
-		encoded[i] = outputs.Output{Destination: to, Encoded: longer[len(buffer):]}
+		encoded[i] = outputs.Output{Destination: to, Encoded: longer[len(buffer):], TraceHeaders: traceHeaders}
 		buffer = longer
 	}
 	return encoded, nil
 }
 
 // encodeRecord appends a copy with the trace of ctx, so the caller may reuse its memory.
-func encodeRecord(ctx context.Context, buffer []byte, record Record) ([]byte, error) {
+func encodeRecord(ctx context.Context, buffer []byte, record Record) (longer []byte, traceHeaders int, err error) {
 	if err := record.resolveDelay(); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	if err := checkFields(&record); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	if traced := withTrace(ctx, record); len(traced.Headers) <= recordHeadersMax {
-		record = traced
+		record, traceHeaders = traced, len(traced.Headers)-len(record.Headers)
 	}
 	size := recordSize(&record)
-	return appendRecord(slices.Grow(buffer, fieldSize(size)), &record, size), nil
+	return appendRecord(slices.Grow(buffer, fieldSize(size)), &record, size), traceHeaders, nil
 }

@@ -176,6 +176,34 @@ async def traced_outputs(case: Case) -> None:
 
 
 @scenario()
+async def traced_outputs_at_a_limit(case: Case) -> None:
+    """An output that fits only without the trace of its input is stored without it."""
+    driver, topic = await case.common_driver(), await case.topic(replicas=1)
+    trace = [{"key": "traceparent", "value": b64(f"00-{'a' * 32}-{'a' * 16}-01")}]
+    texts = {"record": ["r" * 970], "small": ["s"], "batch": ["b"] * 40, "excess": ["e" * 1001]}
+    await append(case.cluster, topic, *(record(name, headers=trace) for name in texts))
+
+    async def play(mode: str, **options: int) -> None:
+        limits = "--record-bytes-max=1000", "--batch-bytes-max=2000"
+        results = await case.cluster.create_topic(f"{topic}-results-{mode}", 1, 1, *limits)
+
+        def decide(job: Job) -> None:
+            job.finish(outputs=[output(results, text) for text in texts[job.value]])
+
+        member = Member(driver, topic, mode, decide, transform=True, **options)
+        if mode == "log":
+            is_error("an output that is too large by itself", await member.request.error(), reason="RECORD_TOO_LARGE")
+        else:
+            await caught_up(case, member)
+            await member.close()
+            same("dead letters", await stored(case, f"{member.group}.dlq"), ["excess"])
+        outputs = sorted((value(it)[0], len(it["headers"])) for it in await case.cluster.consume(results))
+        same(f"outputs in {mode}, and their headers", outputs, [("b", 0)] * 40 + [("r", 0), ("s", 1)])
+
+    await all_of(play("log"), play("queue", attempts_max=1, retry_delay_ms=0))
+
+
+@scenario()
 async def unique_and_repeating_jobs(case: Case) -> None:
     driver, topic = await case.common_driver(), await case.topic(replicas=1)
     await driver.call("create_group", group=topic, topic=topic, mode="queue")

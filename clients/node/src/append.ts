@@ -9,7 +9,7 @@ import {
   TEXT,
 } from "./check/options.js";
 import { checkedRecord } from "./check/record.js";
-import { invalid } from "./errors.js";
+import { invalid, orUntraced } from "./errors.js";
 import { type PartitionAck, ProduceService } from "./gen/kelda/v1/produce_service_pb.js";
 import type { CallOptions, Channel } from "./net/channel.js";
 import { type NewRecord, type RecordPosition, toBytes } from "./record.js";
@@ -70,13 +70,13 @@ export async function append(
     check("expectedOffset", options.expectedOffset, RULES.expectedOffset);
     if (partition === undefined) throw invalid("expectedOffset needs a partition");
   }
-  const traced = records.map((record) => checkedRecord(record, settings)).map(trace);
+  const plain = records.map((record) => checkedRecord(record, settings));
+  const traced = plain.map(trace);
   try {
-    const appended = await produce(
-      channel,
-      topic,
+    const appended = await orUntraced(
+      (sent) => produce(channel, topic, sent, settings),
       traced.map((it) => it.record),
-      settings,
+      plain,
     );
     for (const { endSpan } of traced) endSpan?.();
     return appended;

@@ -217,3 +217,26 @@ function fields(message: Uint8Array, wanted: number): BinaryReader[] {
   }
   return found;
 }
+
+/** Whether a size may be the cause of this refusal. The library's own checks give no reason. */
+export function isTooLarge(error: unknown): boolean {
+  if (!KeldaError.is(error) || error.code !== "INVALID_ARGUMENT") return false;
+  return error.reason?.endsWith("_TOO_LARGE") ?? true;
+}
+
+/**
+ * A trace must not cost records their delivery. A call that is refused for a size has stored nothing,
+ * so it is made again with the plain records.
+ */
+export async function orUntraced<R, T>(
+  call: (records: R[]) => Promise<T>,
+  traced: R[],
+  plain: R[],
+): Promise<T> {
+  try {
+    return await call(traced);
+  } catch (error) {
+    if (!isTooLarge(error) || traced.every((it, index) => it === plain[index])) throw error;
+    return call(plain);
+  }
+}

@@ -5,7 +5,7 @@ import { type Appended, checkIdempotencyKey, receiptsOf, toMessage } from "./app
 import { checkedMessage } from "./check/message.js";
 import { check, OBJECT, PARTITION, strictlyChecked, TEXT } from "./check/options.js";
 import { checkedRecord } from "./check/record.js";
-import { explained, invalid, present } from "./errors.js";
+import { explained, invalid, orUntraced, present } from "./errors.js";
 import { type AddJobResponse, JobService } from "./gen/kelda/v1/job_service_pb.js";
 import { type LogRecord, LogRecordSchema } from "./gen/kelda/v1/record_pb.js";
 import {
@@ -88,6 +88,16 @@ export interface UniqueJob {
 export interface Encoded extends Omit<Output, "record"> {
   record: LogRecord;
   bytes: number;
+  /** If a trace has added headers: how many the record had before. */
+  ownHeaders?: number | undefined;
+}
+
+/** Returns an output without the trace that it was given, or itself if it got none. */
+export function untraced(output: Encoded): Encoded {
+  const { ownHeaders, ...rest } = output;
+  if (ownHeaders === undefined) return output;
+  const { record } = output;
+  return { ...rest, record: { ...record, headers: record.headers.slice(0, ownHeaders) } };
 }
 
 /** `undefined` is refused, since a forgotten `return` would lose the outputs in silence. */
@@ -113,6 +123,7 @@ function encode({ topic, record, partition }: Output, tracing?: Tracing): Encode
     partition,
     record: fromBinary(LogRecordSchema, wire),
     bytes: wire.length + OVERHEAD_BYTES,
+    ownHeaders: traced && traced.record !== plain ? (plain.headers?.length ?? 0) : undefined,
   };
 }
 
@@ -148,8 +159,13 @@ export async function transact(
     throw invalid("a transaction takes its records as outputs, not as appends");
   checkIdempotencyKey(fields.idempotencyKey);
   const request = checkedMessage(TransactRequestSchema, fields, true);
-  const indexes = addAppends(request, encodeOutputs(outputs, tracing));
-  const { appends, duplicate } = await sendTransaction(channel, request, options);
+  const encoded = encodeOutputs(outputs, tracing);
+  const attempt = async (sent: Encoded[]) => {
+    request.appends = [];
+    const indexes = addAppends(request, sent);
+    return { indexes, ...(await sendTransaction(channel, request, options)) };
+  };
+  const { indexes, appends, duplicate } = await orUntraced(attempt, encoded, encoded.map(untraced));
   const receipts = new Array<RecordPosition>(outputs.length);
   for (const [append, own] of indexes.entries()) {
     const placed = receiptsOf(present(appends[append]).partitions, own.length);
@@ -185,10 +201,9 @@ export function addJob(
   const rules = { topic: TEXT, group: TEXT, uniqueKey: TEXT, record: OBJECT, idempotencyKey: TEXT };
   const fields = strictlyChecked("a job", job, rules);
   checkIdempotencyKey(job.idempotencyKey);
-  const request = {
-    ...fields,
-    record: encode(new Output(fields.topic, fields.record), tracing).record,
-  };
+  const encoded = encode(new Output(fields.topic, fields.record), tracing);
   const call = fields.idempotencyKey ? "call" : "callOnce";
-  return explained(channel[call](JobService.method.addJob, request, options));
+  const attempt = ([sent]: Encoded[]) =>
+    channel[call](JobService.method.addJob, { ...fields, record: present(sent).record }, options);
+  return explained(orUntraced(attempt, [encoded], [untraced(encoded)]));
 }

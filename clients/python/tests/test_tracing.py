@@ -1,25 +1,29 @@
 import asyncio
+from collections.abc import Awaitable, Callable
 
 import pytest
 from broker import Broker, until
+from google.protobuf.message import Message
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 
 import kelda
-from kelda import _tracing
+from kelda import _tracing, errors
+from kelda._net.transport import Transport
 from kelda._transaction import checked_outputs
 from kelda.v1.record_pb2 import Header, LogRecord
+
+CURRENT = trace.NonRecordingSpan(trace.SpanContext(1, 2, is_remote=True, trace_flags=trace.TraceFlags(1)))
 
 
 async def test_without_an_sdk_only_a_current_context_adds_a_header(
     broker: Broker, client: kelda.Client
 ) -> None:
-    current = trace.NonRecordingSpan(trace.SpanContext(1, 2, is_remote=True, trace_flags=trace.TraceFlags(1)))
     async with client.producer("t") as producer:
         await producer.send(b"outside", partition=0)
-        with trace.use_span(current):
+        with trace.use_span(CURRENT):
             await producer.send(b"inside", partition=0)
             await producer.send(b"own", partition=0, headers={"traceparent": b"own"})
     headers = [[header.value for header in record.headers] for record in broker.logs[0]]
@@ -71,3 +75,36 @@ async def test_the_records_that_a_handler_sends_continue_the_trace_of_its_input(
         await until(lambda: len(broker.logs[1]) == 2)
     assert [list(it.headers) for it in broker.logs[1]] == [traced, []]
     assert [len(it.record.headers) for it in outputs] == [2, 63, 0, 63]
+
+
+@pytest.mark.parametrize("name", ["append", "put", "transact", "add_job"])
+async def test_a_call_that_is_too_large_is_repeated_without_the_trace(
+    name: str, client: kelda.Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sent: list[tuple[bool, bool]] = []
+
+    async def refuse(_transport: object, _method: object, request: Message, *_: object, **__: object) -> None:
+        sent.append(("traceparent" in str(request), "tracestate" in str(request)))
+        raise errors.RecordTooLargeError("scripted")
+
+    monkeypatch.setattr(Transport, "call_once", refuse)
+    own = {"tracestate": b"own"}
+    record = kelda.NewRecord(b"", headers=own)
+    calls: dict[str, Callable[[], Awaitable[object]]] = {
+        "append": lambda: client.append("t", [record]),
+        "put": lambda: client.kv("t").put("k", b"", headers=own),
+        "transact": lambda: client.transact([kelda.Output("t", b"", headers=own)]),
+        "add_job": lambda: client.add_job("t", record, group="g", unique_key="k"),
+    }
+    with pytest.raises(errors.RecordTooLargeError), trace.use_span(CURRENT):
+        await calls[name]()
+    with pytest.raises(errors.RecordTooLargeError):
+        await calls[name]()
+    assert sent == [(True, True), (False, True), (False, True)]
+
+
+async def test_a_producer_drops_a_trace_that_does_not_fit(broker: Broker, client: kelda.Client) -> None:
+    async with client.producer("t") as producer:
+        with trace.use_span(CURRENT):
+            await producer.send(bytes(970), partition=0)
+    assert [len(it.headers) for it in broker.logs[0]] == [0]

@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kelda-io/kelda/clients/go/keldav1"
 )
@@ -30,6 +31,23 @@ type Output struct {
 	Destination
 	// Encoded is a RecordSet of this record alone. Joined, they are the content of a batch.
 	Encoded []byte
+	// TraceHeaders is the number of headers that a trace has added after those of the record.
+	TraceHeaders int
+}
+
+// Untrace removes the headers that a trace has added, and reports whether there were any.
+func (o *Output) Untrace() bool {
+	var set keldav1.RecordSet
+	if o.TraceHeaders == 0 || proto.Unmarshal(o.Encoded, &set) != nil {
+		return false
+	}
+	record := set.Records[0]
+	record.Headers = record.Headers[:len(record.Headers)-o.TraceHeaders]
+	encoded, err := proto.Marshal(&set)
+	if err == nil {
+		o.Encoded, o.TraceHeaders = encoded, 0
+	}
+	return err == nil
 }
 
 // Size returns the bytes that the output counts for.

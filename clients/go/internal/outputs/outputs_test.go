@@ -6,7 +6,7 @@ func TestBatchesOfOneBufferHaveOnlyTheirOwnRecords(t *testing.T) {
 	buffer := []byte("abcde")
 	var all []Output
 	for i, partition := range []int32{0, 1, 1, 0, 2} {
-		all = append(all, Output{Destination{"orders", partition}, buffer[i : i+1]})
+		all = append(all, Output{Destination{"orders", partition}, buffer[i : i+1], 0})
 	}
 	appends, _ := Join(all, true)
 	for i, want := range []string{"ad", "bc", "e"} {

@@ -47,7 +47,7 @@ func (s *Session) FinishWith(job *Job, all []outputs.Output) {
 	}
 }
 
-// Transaction returns the next transaction, or nil. One of the five methods below must take its result.
+// Transaction returns the next transaction, or nil. One of the six methods below must take its result.
 func (s *Session) Transaction() *keldav1.TransactRequest {
 	if s.results.sentCount > 0 || len(s.results.waiting) == 0 {
 		return nil
@@ -81,6 +81,19 @@ func (s *Session) HalveTransaction() bool {
 	}
 	r.jobsMax, r.sentCount = r.sentCount/2, 0
 	return true
+}
+
+// UntraceTransaction lets the oldest job go again without the traces that its outputs have inherited. If they have none, it
+// reports false and does nothing.
+func (s *Session) UntraceTransaction() (hadTrace bool) {
+	all := s.results.waiting[0].outputs
+	for i := range all {
+		hadTrace = all[i].Untrace() || hadTrace
+	}
+	if hadTrace {
+		s.results.sentCount = 0
+	}
+	return hadTrace
 }
 
 // Refused drops the outputs of the oldest job, and returns that. In a queue, its records get the verdict.

@@ -1,4 +1,4 @@
-import { KeldaError, messageOf, RejectError } from "../errors.js";
+import { isTooLarge, KeldaError, messageOf, RejectError } from "../errors.js";
 import { SettleAction } from "../gen/kelda/v1/group_pb.js";
 import { Backlog, type Claims } from "./backlog.js";
 import { NackError } from "./handler.js";
@@ -163,7 +163,7 @@ export class Dispatcher {
       this.abandonResults({ error });
       return;
     }
-    if (this.results.halve()) return;
+    if (this.results.halve() || (isTooLarge(error) && this.results.untrace())) return;
     if (error.reason === "ALREADY_SETTLED") this.transacted();
     else for (const task of this.results.take()) this.#refuse(task, error);
   }

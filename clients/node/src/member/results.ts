@@ -6,7 +6,7 @@ import {
   type TransactRequest,
   TransactRequestSchema,
 } from "../gen/kelda/v1/transaction_service_pb.js";
-import { addAppends } from "../transaction.js";
+import { addAppends, untraced } from "../transaction.js";
 import type { Job } from "./job.js";
 import type { Task } from "./task.js";
 
@@ -76,6 +76,15 @@ export class Results {
   halve(): boolean {
     if (this.#sentCount < 2) return false;
     this.#tasksMax = this.#sentCount >> 1;
+    this.#sentCount = 0;
+    return true;
+  }
+
+  /** Lets the oldest task go again without the traces that its outputs have inherited, if any. */
+  untrace(): boolean {
+    const [task] = this.#waiting;
+    if (!task?.outputs?.some((it) => it.ownHeaders !== undefined)) return false;
+    task.outputs = task.outputs.map(untraced);
     this.#sentCount = 0;
     return true;
   }

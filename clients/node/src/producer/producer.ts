@@ -153,6 +153,8 @@ export class Producer implements AsyncDisposable {
     signal?.throwIfAborted();
     const traced = this.#tracing.send(this.topic, timed, this.#limits.recordHeadersMax);
     try {
+      // A trace must not cost the record its delivery.
+      if (traced.record !== timed && !this.#fits(recordSize(traced.record))) traced.record = timed;
       const delivery = this.#take(traced, partition, this.#waiters.size === 0);
       return delivery ?? (await this.#wait(signal, () => this.#take(traced, partition, true)));
     } catch (error) {
@@ -240,11 +242,15 @@ export class Producer implements AsyncDisposable {
       throw invalid(`a record may have at most ${recordHeadersMax} headers`);
     }
     const size = recordSize(record);
-    if (size > recordBytesMax || framedSize(size) > batchBytesMax) {
+    if (!this.#fits(size)) {
       const limit = Math.min(recordBytesMax, batchBytesMax);
       throw invalid(`the record has ${size} bytes, and the limit of ${this.topic} is ${limit}`);
     }
     return size;
+  }
+
+  #fits(size: number): boolean {
+    return size <= this.#limits.recordBytesMax && framedSize(size) <= this.#limits.batchBytesMax;
   }
 
   #hasRoom(size: number): boolean {

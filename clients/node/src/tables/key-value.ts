@@ -1,7 +1,7 @@
 import { toMessage } from "../append.js";
 import { check, strictlyChecked, TEXT } from "../check/options.js";
 import { checkedRecord } from "../check/record.js";
-import { invalid, KeldaError, present } from "../errors.js";
+import { invalid, KeldaError, orUntraced, present } from "../errors.js";
 import { type KeyEntry, TableService } from "../gen/kelda/v1/table_service_pb.js";
 import type { CallOptions, Channel } from "../net/channel.js";
 import type { Bytes, NewRecord } from "../record.js";
@@ -68,13 +68,16 @@ export class KeyValue {
     const pair = { key: checkedBytes("key", key), value: checkedBytes("value", value) };
     const record = checkedRecord({ ...pair, headers: settings.headers, ttlMs: settings.ttlMs });
     const traced = await this.#trace?.(record);
-    const { headers, ttlMs } = toMessage(traced?.record ?? record);
-    const request = { topic: this.#topic, ...pair, headers, ttlMs, condition };
     const { signal, timeoutMs } = settings;
-    try {
-      const { revision } = await this.#writers.lend((writer, onDoubt) =>
+    const write = ([sent]: NewRecord[]) => {
+      const { headers, ttlMs } = toMessage(present(sent));
+      const request = { topic: this.#topic, ...pair, headers, ttlMs, condition };
+      return this.#writers.lend((writer, onDoubt) =>
         this.#channel.call(method.putKey, { ...request, writer }, { signal, timeoutMs }, onDoubt),
       );
+    };
+    try {
+      const { revision } = await orUntraced(write, [traced?.record ?? record], [record]);
       traced?.endSpan?.();
       return present(revision);
     } catch (error) {

@@ -56,10 +56,14 @@ async def append(
     wires.extend([wire_record(record) for record in records])
     require(bool(wires), "give at least one record")
     is_traced = _tracing.has_sdk() or _tracing.has_context()
+    added = [_tracing.lacking(wire) for wire in wires] if is_traced else []
     spans = [_tracing.start_send(topic, wire) for wire in wires] if is_traced else []
     try:
         is_keyed = idempotency_key is not None
-        response = await transport.call(lambda node: node.produce.Produce, request, idempotent=is_keyed)
+        response = await _tracing.or_untraced(
+            lambda: transport.call(lambda node: node.produce.Produce, request, idempotent=is_keyed),
+            lambda: sum(map(_tracing.remove, wires, added, strict=False)) > 0,
+        )
     except BaseException as error:
         _tracing.end_sends(spans, partition, error)
         raise

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from contextvars import ContextVar
 
 from kelda._record import Record
 from kelda._version import __version__
-from kelda.errors import KeldaError
+from kelda.errors import InvalidArgumentError, KeldaError
 from kelda.v1.record_pb2 import LogRecord
+from kelda.v1.table_service_pb2 import PutKeyRequest
 
 try:
     from opentelemetry import trace
@@ -86,6 +87,35 @@ def process(group: str, record: Record, *, with_sdk: bool) -> AbstractContextMan
     return _TRACER.start_as_current_span(
         f"process {record.topic}", parent, trace.SpanKind.CONSUMER, attributes
     )
+
+
+def lacking(record: LogRecord) -> list[str]:
+    """Returns the names of the headers that `start_send` may add."""
+    own = [header.key for header in record.headers]
+    return [] if "traceparent" in own else [name for name in _NAMES if name not in own]
+
+
+def remove(record: LogRecord | PutKeyRequest, names: Collection[str]) -> bool:
+    """Takes the headers out again that a record was `lacking`. Returns whether it had any."""
+    indexes = [index for index, header in enumerate(record.headers) if header.key in names]
+    for index in reversed(indexes):
+        del record.headers[index]
+    return bool(indexes)
+
+
+def is_too_large(error: KeldaError) -> bool:
+    """Whether a size may be the cause of this refusal. The library's own checks give no reason."""
+    return isinstance(error, InvalidArgumentError) or (error.reason or "").endswith("_TOO_LARGE")
+
+
+async def or_untraced[T](call: Callable[[], Awaitable[T]], untrace: Callable[[], bool]) -> T:
+    """A trace must not cost records their delivery. A call that is refused for a size has stored nothing."""
+    try:
+        return await call()
+    except KeldaError as error:
+        if not (is_too_large(error) and untrace()):
+            raise
+    return await call()
 
 
 def _inject(record: LogRecord, carrier: Mapping[str, str]) -> None:

@@ -52,7 +52,7 @@ class Output:
         """None: the key chooses."""
         self.record: LogRecord = to_wire(value, key, headers, timestamp_ms, deliver_at_ms, delay, ttl_ms)
         """The encoded record."""
-        _trace(topic, self.record)
+        self._added = _trace(topic, self.record)
 
 
 @dataclass
@@ -70,6 +70,17 @@ def checked_outputs(outputs: object, name: str) -> list[Output]:
     if not isinstance(outputs, list | tuple) or not all(isinstance(it, Output) for it in outputs):
         raise WrongTypeError(f"{name} must be a list of kelda.Output, which may be empty")
     return list(map(_traced, outputs) if _tracing.has_context() else outputs)
+
+
+def untrace(outputs: list[Output]) -> bool:
+    """Replaces outputs by copies without the traces that they were given. Returns whether any had one."""
+    if not any(it._added for it in outputs):
+        return False
+    for index, output in enumerate(outputs):
+        plain = outputs[index] = deepcopy(output)
+        _tracing.remove(plain.record, plain._added)
+        plain._added = []
+    return True
 
 
 def size_of(output: Output) -> int:
@@ -95,8 +106,13 @@ def add_appends(request: TransactRequest, outputs: Iterable[Output]) -> list[lis
 
 async def transact(transport: Transport, request: TransactRequest, outputs: Sequence[Output]) -> Appended:
     """See `Client.transact`."""
-    indexes = add_appends(request, checked_outputs(outputs, "outputs"))
-    response = await send(transport, request)
+    checked = checked_outputs(outputs, "outputs")
+
+    async def attempt() -> tuple[list[list[int]], TransactResponse]:
+        del request.appends[:]
+        return add_appends(request, checked), await send(transport, request)
+
+    indexes, response = await _tracing.or_untraced(attempt, lambda: untrace(checked))
     if len(response.appends) != len(indexes):
         raise protocol_error("an answer is not about the records that were sent")
     placed = {
@@ -123,8 +139,11 @@ async def add_job(
     """See `Client.add_job`."""
     request.idempotency_key = checked_key(key)
     request.record.CopyFrom(wire_record(record))
-    _trace(request.topic, request.record)
-    return await explained(transport.call(lambda node: node.jobs.AddJob, request, idempotent=bool(key)))
+    added = _trace(request.topic, request.record)
+    return await _tracing.or_untraced(
+        lambda: explained(transport.call(lambda node: node.jobs.AddJob, request, idempotent=bool(key))),
+        lambda: _tracing.remove(request.record, added),
+    )
 
 
 async def explained(call: Awaitable[T], feature: str = "call") -> T:
@@ -142,10 +161,14 @@ def _traced(output: Output) -> Output:
     if any(header.key == "traceparent" for header in output.record.headers):
         return output
     traced = deepcopy(output)
-    _trace(traced.topic, traced.record)
+    traced._added = _trace(traced.topic, traced.record)
     return traced
 
 
-def _trace(topic: str, record: LogRecord) -> None:
-    if _tracing.has_context():
-        _tracing.end_sends([_tracing.start_send(topic, record)], None, None)
+def _trace(topic: str, record: LogRecord) -> list[str]:
+    """Returns the names of the headers that it may have added."""
+    if not _tracing.has_context():
+        return []
+    added = _tracing.lacking(record)
+    _tracing.end_sends([_tracing.start_send(topic, record)], None, None)
+    return added

@@ -9,7 +9,7 @@ from itertools import islice
 
 from kelda._member.backlog import Place
 from kelda._member.call import Call
-from kelda._transaction import add_appends, size_of
+from kelda._transaction import add_appends, size_of, untrace
 from kelda.v1.group_pb2 import GROUP_MODE_LOG, OffsetRange
 from kelda.v1.subscribe_pb2 import SubscribeHello
 from kelda.v1.transaction_service_pb2 import TransactRequest
@@ -60,6 +60,11 @@ class Results:
     def halve(self) -> None:
         """After a refusal, halving finds the call at fault, and a size that fits."""
         self._calls_max = self.sent // 2
+
+    def untrace(self) -> bool:
+        """Drops the traces that the oldest call's outputs have inherited. Returns whether they had any."""
+        call, _ = self._waiting[0]
+        return untrace(call.outputs or [])
 
     def grow(self) -> None:
         """Notes a success."""

@@ -20,6 +20,7 @@ from kelda._member.partitions import Partitions
 from kelda._member.program import UnfitHandlerError
 from kelda._member.results import Results
 from kelda._member.verdicts import ACK, RELEASE, judge
+from kelda._tracing import is_too_large
 from kelda.errors import AlreadySettledError, KeldaError
 
 EXTENSION_LIMIT = 3600.0
@@ -163,7 +164,7 @@ class Work:
             self.results.halve()
         elif isinstance(error, AlreadySettledError):
             self.transacted()
-        else:
+        elif not (is_too_large(error) and self.results.untrace()):
             self._refuse(self.results.pop(), error)
         return False
 

@@ -18,7 +18,7 @@ from kelda._producer.sender import Sender
 from kelda._resource import Resource, cancel
 from kelda._values import Headers, Value, to_wire
 from kelda.batch import Compression
-from kelda.errors import ClosedError, KeldaError, TimedOutError
+from kelda.errors import ClosedError, InvalidArgumentError, KeldaError, TimedOutError
 from kelda.errors._base import require, require_type
 
 if TYPE_CHECKING:
@@ -197,8 +197,13 @@ class Producer(Resource):
         due_ms = 0 if deliver_at_ms is None and delay is None else record.deliver_at_ms
         if not (self._sender.has_sdk or _tracing.has_context()):
             return self._accumulator.encode(record), place, None, due_ms
+        added = _tracing.lacking(record)
         span = _tracing.start_send(self._topic, record)
         try:
+            with suppress(InvalidArgumentError):
+                return self._accumulator.encode(record), place, span, due_ms
+            # A trace must not cost the record its delivery.
+            _tracing.remove(record, added)
             return self._accumulator.encode(record), place, span, due_ms
         except (ValueError, KeldaError) as error:
             _tracing.end_sends([span], partition, error)

@@ -78,6 +78,7 @@ class KeyValue:
         require(value is not None, "value must not be None: use delete")
         record = to_wire(value, to_key(key), headers, None, None, None, ttl_ms)
         is_traced = _tracing.has_sdk() or _tracing.has_context()
+        added = _tracing.lacking(record)
         spans = [_tracing.start_send(self._topic, record)] if is_traced else []
         request = tables.PutKeyRequest(
             topic=self._topic, key=record.key, value=record.value, headers=record.headers, ttl_ms=ttl_ms
@@ -89,7 +90,10 @@ class KeyValue:
         elif if_present:
             request.if_present = True
         try:
-            response = await self._write(lambda node: node.tables.PutKey, request)
+            response = await _tracing.or_untraced(
+                lambda: self._write(lambda node: node.tables.PutKey, request),
+                lambda: _tracing.remove(request, added),
+            )
         except BaseException as error:
             _tracing.end_sends(spans, None, error)
             raise

@@ -88,7 +88,7 @@ public final class Append {
     }
     Tracing tracing = Tracing.create();
     List<LogRecord> plain = records.stream().map(ProducerRecord::message).toList();
-    var traced = new ArrayList<LogRecord>();
+    List<LogRecord> traced = new ArrayList<>();
     var spanEnds = new ArrayList<Result<Receipt>>();
     for (LogRecord record : plain) {
       // The caller gets the error, so these results count none as unseen.
@@ -98,7 +98,8 @@ public final class Append {
       traced.add(sent.getHeadersCount() > HEADERS_MAX ? record : sent);
     }
     try {
-      Appended appended = placed(produce(traced, plain).getPartitionsList(), plain.size());
+      ProduceResponse response = Tracing.orUntraced(this::produce, traced, () -> plain);
+      Appended appended = placed(response.getPartitionsList(), plain.size());
       for (int index = 0; index < plain.size(); index++) {
         spanEnds.get(index).complete(appended.receipts().get(index));
       }
@@ -112,21 +113,6 @@ public final class Append {
   static String checkedKey(String key) {
     Check.range("the bytes of an idempotency key", key.getBytes(UTF_8).length, 1, KEY_BYTES_MAX);
     return key;
-  }
-
-  /** A trace header must not cost the records their delivery. */
-  private ProduceResponse produce(List<LogRecord> traced, List<LogRecord> plain) {
-    try {
-      return produce(traced);
-    } catch (KeldaException e) {
-      boolean isTooLarge =
-          e.reason() == ErrorReason.ERROR_REASON_RECORD_TOO_LARGE
-              || e.reason() == ErrorReason.ERROR_REASON_BATCH_TOO_LARGE;
-      if (!isTooLarge || traced.equals(plain)) {
-        throw e;
-      }
-      return produce(plain);
-    }
   }
 
   private ProduceResponse produce(List<LogRecord> records) {

@@ -79,7 +79,12 @@ final class Committer {
   private void commit(SubscribeHello hello, List<Run> runs) {
     Runnable outcome = () -> succeed(runs.size());
     try {
-      Transaction.transact(new Admin(nodes), Results.request(hello, runs));
+      var outputs = runs.stream().flatMap(run -> run.outputs.stream()).toList();
+      Tracing.orUntraced(
+          sent -> Transaction.transact(new Admin(nodes), Results.request(hello, runs, sent)),
+          outputs,
+          // Halving comes first, so that the other runs keep their traces.
+          () -> runs.size() == 1 ? Outputs.untraced(outputs) : outputs);
     } catch (KeldaException e) {
       outcome = () -> refuse(runs, e);
     } catch (RuntimeException | Error e) {

@@ -8,10 +8,12 @@ import io.kelda.v1.GetKeyRequest;
 import io.kelda.v1.ListKeyRevisionsRequest;
 import io.kelda.v1.ListKeysRequest;
 import io.kelda.v1.LogRecord;
+import io.kelda.v1.PutKeyResponse;
 import io.kelda.v1.TableServiceGrpc;
 import io.kelda.v1.WatchKeysRequest;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.function.Function;
 
 /**
  * Reads and writes by key, in a topic with {@code key_index}. Gets, puts and deletes are
@@ -96,10 +98,14 @@ public final class KeyValue {
     var spanEnd = new Result<Receipt>((Unseen.Source) null);
     LogRecord traced = Tracing.create().send(topic, plain, spanEnd);
     boolean fits = traced.getHeadersCount() <= Append.HEADERS_MAX;
-    request.addAllHeaders((fits ? traced : plain).getHeadersList());
     var method = TableServiceGrpc.getPutKeyMethod();
+    Function<LogRecord, PutKeyResponse> write =
+        sent -> {
+          request.clearHeaders().addAllHeaders(sent.getHeadersList());
+          return writers.write(nodes, method, it -> request.setWriter(it).build());
+        };
     try {
-      var response = writers.write(nodes, method, it -> request.setWriter(it).build());
+      var response = Tracing.orUntraced(write, fits ? traced : plain, () -> plain);
       spanEnd.complete(new Receipt(response.getPartition(), response.getRevision()));
       return response.getRevision();
     } catch (KeldaException e) {

@@ -18,7 +18,8 @@ final class Outputs {
 
   record Destination(String topic, OptionalInt partition) {}
 
-  record Encoded(Destination destination, LogRecord record) {
+  /** {@code plain} is the record without the trace that it was given. */
+  record Encoded(Destination destination, LogRecord record, LogRecord plain) {
     long size() {
       return (long) record.getSerializedSize() + OVERHEAD_BYTES;
     }
@@ -46,7 +47,14 @@ final class Outputs {
     LogRecord traced = tracing.propagate(plain);
     return new Encoded(
         new Destination(topic, record.partition()),
-        traced.getHeadersCount() > Append.HEADERS_MAX ? plain : traced);
+        traced.getHeadersCount() > Append.HEADERS_MAX ? plain : traced,
+        plain);
+  }
+
+  static List<Encoded> untraced(List<Encoded> outputs) {
+    return outputs.stream()
+        .map(it -> new Encoded(it.destination(), it.plain(), it.plain()))
+        .toList();
   }
 
   /** Returns the indexes of the outputs of each append. */

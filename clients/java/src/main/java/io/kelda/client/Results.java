@@ -71,9 +71,10 @@ final class Results {
     return runs;
   }
 
-  static TransactRequest request(SubscribeHello hello, List<Run> runs) {
+  static TransactRequest request(
+      SubscribeHello hello, List<Run> runs, List<Outputs.Encoded> outputs) {
     var request = TransactRequest.newBuilder();
-    Outputs.addTo(request, runs.stream().flatMap(run -> run.outputs.stream()).toList());
+    Outputs.addTo(request, outputs);
     var inputs = new LinkedHashMap<Source, SortedSet<Long>>();
     for (Run run : runs) {
       for (Job job : run.jobs) {

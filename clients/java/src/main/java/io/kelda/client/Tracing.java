@@ -1,8 +1,11 @@
 package io.kelda.client;
 
+import io.grpc.Status;
 import io.kelda.v1.LogRecord;
 import java.util.List;
 import java.util.Set;
+import java.util.function.Function;
+import java.util.function.Supplier;
 
 /**
  * Spans of one producer or member. This type knows nothing of OpenTelemetry, and makes none: it
@@ -51,6 +54,26 @@ class Tracing {
           work.run();
           return null;
         });
+  }
+
+  /**
+   * A trace must not cost records their delivery. A call that is refused for a size has stored
+   * nothing, so it is made again with the plain records.
+   */
+  static <R, T> T orUntraced(Function<R, T> call, R traced, Supplier<R> untraced) {
+    try {
+      return call.apply(traced);
+    } catch (KeldaException e) {
+      // The library's own checks give no reason.
+      boolean isTooLarge =
+          e.code() == Status.Code.INVALID_ARGUMENT
+              && e.reasonText().map(it -> it.endsWith("_TOO_LARGE")).orElse(true);
+      R plain = isTooLarge ? untraced.get() : traced;
+      if (plain.equals(traced)) {
+        throw e;
+      }
+      return call.apply(plain);
+    }
   }
 
   private static boolean isTraced(LogRecord record) {

@@ -90,8 +90,13 @@ public final class Transaction {
    */
   public Appended send(List<Output> outputs) {
     Worker.setUnsentOutputs(false);
+    List<Outputs.Encoded> encoded = Outputs.encode(outputs, Tracing.create());
+    return Tracing.orUntraced(this::sendEncoded, encoded, () -> Outputs.untraced(encoded));
+  }
+
+  private Appended sendEncoded(List<Outputs.Encoded> outputs) {
     TransactRequest.Builder sent = request.clone();
-    List<List<Integer>> indexes = Outputs.addTo(sent, Outputs.encode(outputs, Tracing.create()));
+    List<List<Integer>> indexes = Outputs.addTo(sent, outputs);
     TransactResponse response = transact(admin, sent.build());
     if (response.getAppendsCount() != indexes.size()) {
       throw KeldaException.protocol("a response lacks a record that was sent");

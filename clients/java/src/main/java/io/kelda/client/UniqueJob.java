@@ -3,6 +3,7 @@ package io.kelda.client;
 import io.kelda.v1.AddJobRequest;
 import io.kelda.v1.AddJobResponse;
 import io.kelda.v1.JobServiceGrpc;
+import io.kelda.v1.LogRecord;
 
 /** One request that appends a job, unless one with its unique key waits or runs in a queue. */
 public final class UniqueJob {
@@ -36,7 +37,11 @@ public final class UniqueJob {
       throw KeldaException.invalid("the key of a unique job chooses its partition: name none");
     }
     var encoded = Outputs.encode(request.getTopic(), record, Tracing.create());
-    AddJobRequest sent = request.clone().setRecord(encoded.record()).build();
+    return Tracing.orUntraced(this::add, encoded.record(), encoded::plain);
+  }
+
+  private AddJobResponse add(LogRecord record) {
+    AddJobRequest sent = request.clone().setRecord(record).build();
     boolean isIdempotent = !sent.getIdempotencyKey().isEmpty();
     return Transaction.call(admin, JobServiceGrpc.getAddJobMethod(), sent, isIdempotent);
   }

@@ -6,13 +6,19 @@ import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import com.google.protobuf.ByteString;
+import io.grpc.MethodDescriptor;
+import io.grpc.Status;
+import io.kelda.v1.JobServiceGrpc;
 import io.kelda.v1.LogRecord;
+import io.kelda.v1.TableServiceGrpc;
+import io.kelda.v1.TransactionServiceGrpc;
 import io.opentelemetry.api.trace.Span;
 import io.opentelemetry.api.trace.SpanContext;
 import io.opentelemetry.api.trace.SpanKind;
 import io.opentelemetry.api.trace.StatusCode;
 import io.opentelemetry.api.trace.TraceFlags;
 import io.opentelemetry.api.trace.TraceState;
+import io.opentelemetry.context.Context;
 import io.opentelemetry.context.Scope;
 import io.opentelemetry.sdk.testing.exporter.InMemorySpanExporter;
 import io.opentelemetry.sdk.trace.SdkTracerProvider;
@@ -21,7 +27,9 @@ import io.opentelemetry.sdk.trace.export.SimpleSpanProcessor;
 import java.io.IOException;
 import java.time.Instant;
 import java.util.List;
+import java.util.function.Function;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
 
 class TracingTest {
   static final Span SPAN =
@@ -63,6 +71,32 @@ class TracingTest {
           assertSame(output, tracing.propagate(output));
         });
     assertSame(RECORD, tracing.propagate(RECORD));
+  }
+
+  @Test
+  @Timeout(value = 20, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
+  void aCallThatIsTooLargeIsRepeatedWithoutTheTrace() throws Exception {
+    var record = ProducerRecord.of("k", "v");
+    assertRepeatedPlain(TableServiceGrpc.getPutKeyMethod(), it -> it.kv("t").put(record));
+    assertRepeatedPlain(
+        JobServiceGrpc.getAddJobMethod(), it -> it.addJob("t", "g", "k").send(record));
+    assertRepeatedPlain(
+        TransactionServiceGrpc.getTransactMethod(),
+        it -> it.transact().send(List.of(new Output("t", record))));
+  }
+
+  private static void assertRepeatedPlain(
+      MethodDescriptor<?, ?> method, Function<Client, Object> call) throws Exception {
+    try (var broker = new ScriptedBroker<>(method);
+        var client = Client.builder(broker.address()).build()) {
+      var result = Fixtures.async(Context.root().with(SPAN).wrapSupplier(() -> call.apply(client)));
+      for (boolean isTraced : List.of(true, false)) {
+        var attempt = broker.accept();
+        assertEquals(isTraced, attempt.take().toString().contains("traceparent"));
+        attempt.fail(Fixtures.status(Status.Code.INVALID_ARGUMENT, "RECORD_TOO_LARGE"));
+      }
+      assertEquals(Status.Code.INVALID_ARGUMENT, Fixtures.failure(result).code());
+    }
   }
 
   @Test
