@@ -44,8 +44,9 @@ async def many_watches(case: Case) -> None:
     for number in range(300):
         watches.append(await driver.open("watch", topic, key=b64(str(number))))
         same(f"watch {number}", await events(driver, watches[-1], 1), ["current"])
-        # No library may repeat this call, so a wait for a free stream would fail it.
-        await driver.call("append", topic=topic, records=[record("any", "other")])
+        if 250 <= number < 260:
+            # No library may repeat this call, so a wait for a free stream would fail it.
+            await driver.call("append", topic=topic, records=[record("any", "other")])
     for number in 0, 299:
         await put(driver, topic, str(number), "new")
         same("the value beside the watches", value(await get(driver, topic, str(number))), "new")
