@@ -142,8 +142,9 @@ impl Member {
         let now = Instant::now();
         match ended {
             Ok((ticket, Handled::Verdict(verdict))) => self.session.finish(&ticket, verdict, now),
-            Ok((ticket, Handled::Outputs(outputs))) => {
-                self.session.finish_with(ticket, outputs, now);
+            Ok((ticket, Handled::Outputs(outputs, trace_headers))) => {
+                self.session
+                    .finish_with(ticket, outputs, trace_headers, now);
             }
             // A task fails only when its runtime shuts down.
             Err(_) => {}

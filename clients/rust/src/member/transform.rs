@@ -17,7 +17,8 @@ const REPEAT_PAUSE: Duration = Duration::from_secs(1);
 /// How a handler has ended.
 pub(super) enum Handled {
     Verdict(Verdict),
-    Outputs(Vec<Output>),
+    /// With the number of headers that the trace has added to each.
+    Outputs(Vec<Output>, Vec<usize>),
 }
 
 impl Member {
@@ -84,15 +85,12 @@ impl Handled {
         let trace = Inherited::of(&job);
         handler(job, context).map(move |result| match result {
             Ok(mut outputs) => {
-                if trace.fits(outputs.iter().map(|it| &it.record)) {
-                    for output in &mut outputs {
-                        trace.pass_to(&mut output.record);
-                    }
-                }
-                Handled::Outputs(outputs)
+                let added = outputs.iter_mut().map(|it| trace.pass_to(&mut it.record));
+                let trace_headers = added.collect();
+                Handled::Outputs(outputs, trace_headers)
             }
             // A plain commit could pass earlier records whose outputs still wait.
-            Err(Verdict::Ack) => Handled::Outputs(Vec::new()),
+            Err(Verdict::Ack) => Handled::Outputs(Vec::new(), Vec::new()),
             Err(verdict) => Handled::Verdict(verdict),
         })
     }
@@ -102,7 +100,7 @@ impl Borrow<Verdict> for Handled {
     fn borrow(&self) -> &Verdict {
         match self {
             Handled::Verdict(verdict) => verdict,
-            Handled::Outputs(_) => &Verdict::Ack,
+            Handled::Outputs(..) => &Verdict::Ack,
         }
     }
 }

@@ -1,15 +1,10 @@
 //! The trace that outputs take over from their input, if no span has given them one. It needs no feature and no SDK.
 
 use kelda_proto::batch::{self, Rules};
-use kelda_proto::limits::RECORD_BYTES_MAX;
 use kelda_proto::v1::{Header, LogRecord};
-use prost::Message as _;
 
 use super::{TRACEPARENT, TRACESTATE, fields, header, is_traced};
 use crate::member::Job;
-
-/// The key and the length before a field.
-const FRAME_BYTES: usize = 4;
 
 /// The headers of a job's trace; none if its records belong to several traces, or to none.
 pub(crate) struct Inherited(Vec<Header>);
@@ -25,16 +20,10 @@ impl Inherited {
         Inherited(headers.cloned().collect())
     }
 
-    /// Whether these outputs would still make one batch with the headers. A trace must not turn a job into a dead letter.
-    pub(crate) fn fits<'a>(&self, outputs: impl Iterator<Item = &'a LogRecord>) -> bool {
-        let added: usize = self.0.iter().map(|it| it.encoded_len() + FRAME_BYTES).sum();
-        let sizes = outputs.map(|it| it.encoded_len() + FRAME_BYTES + added);
-        added > 0 && sizes.sum::<usize>() <= RECORD_BYTES_MAX
-    }
-
-    pub(crate) fn pass_to(&self, output: &mut LogRecord) {
+    /// Returns the number of headers that it has added.
+    pub(crate) fn pass_to(&self, output: &mut LogRecord) -> usize {
         if self.0.is_empty() || is_traced(output) {
-            return;
+            return 0;
         }
         let (count, has_state) = (output.headers.len(), header(output, TRACESTATE).is_some());
         let lacking = self
@@ -46,6 +35,7 @@ impl Inherited {
         if batch::check_record(0, output, &Rules::default()).is_err() {
             output.headers.truncate(count);
         }
+        output.headers.len() - count
     }
 }
 
@@ -75,14 +65,6 @@ mod tests {
         let records = inputs.iter().map(|it| JobRecord::new(0, it.clone()));
         Inherited::of(&Job::new("orders", 0, records.collect())).pass_to(&mut output);
         output
-    }
-
-    #[test]
-    fn outputs_that_would_outgrow_a_batch_get_no_trace() {
-        let job = Job::new("orders", 0, vec![JobRecord::new(0, traced("a"))]);
-        let (trace, output) = (Inherited::of(&job), LogRecord::default());
-        assert!(trace.fits(std::iter::repeat_n(&output, 1000)));
-        assert!(!trace.fits(std::iter::repeat_n(&output, 20_000)));
     }
 
     #[test]

@@ -44,6 +44,8 @@ pub(super) struct Results {
 struct Finished {
     ticket: Ticket,
     outputs: Vec<Output>,
+    /// How many headers each has inherited from the job's trace. They are its last.
+    trace_headers: Vec<usize>,
     bytes: usize,
 }
 
@@ -53,6 +55,7 @@ impl Session {
         &mut self,
         ticket: Ticket,
         outputs: Vec<Output>,
+        trace_headers: Vec<usize>,
         now: Instant,
     ) {
         self.free_handler(&ticket, true, now);
@@ -60,7 +63,7 @@ impl Session {
         if self.results.has_failed {
             self.leases.finish(&ticket, Verdict::Stop, false);
         } else {
-            self.results.push(ticket, outputs);
+            self.results.push(ticket, outputs, trace_headers);
         }
     }
 
@@ -87,7 +90,9 @@ impl Session {
             self.results.jobs_max = Some(count / 2);
         } else if error.reason() == Some(ErrorReason::AlreadySettled) {
             self.complete(1);
-        } else if let Some(ticket) = self.results.pop() {
+        } else if (is_lost(&error) || !self.results.untrace())
+            && let Some(ticket) = self.results.pop()
+        {
             self.refuse(&ticket, error);
         }
     }
@@ -141,13 +146,14 @@ impl Results {
         self.waiting.iter().any(|it| it.ticket.place == *place)
     }
 
-    fn push(&mut self, ticket: Ticket, outputs: Vec<Output>) {
+    fn push(&mut self, ticket: Ticket, outputs: Vec<Output>, trace_headers: Vec<usize>) {
         let bytes = outputs.iter().map(size).sum();
         self.records += ticket.offsets.len();
         self.bytes += bytes;
         self.waiting.push_back(Finished {
             ticket,
             outputs,
+            trace_headers,
             bytes,
         });
     }
@@ -157,6 +163,18 @@ impl Results {
         self.records -= oldest.ticket.offsets.len();
         self.bytes -= oldest.bytes;
         Some(oldest.ticket)
+    }
+
+    /// Lets the oldest job go again without its trace, which may have broken a limit. Returns whether it had one.
+    fn untrace(&mut self) -> bool {
+        let Some(oldest) = self.waiting.front_mut() else {
+            return false;
+        };
+        let added = std::mem::take(&mut oldest.trace_headers);
+        for (Output { record, .. }, count) in oldest.outputs.iter_mut().zip(&added) {
+            record.headers.truncate(record.headers.len() - count);
+        }
+        added.iter().any(|count| *count > 0)
     }
 
     /// Chooses the jobs of the next transaction.

@@ -13,7 +13,7 @@ impl Stage {
                 ..Default::default()
             };
             self.session
-                .finish_with(ticket, vec![Output::new("out", record)], self.now);
+                .finish_with(ticket, vec![Output::new("out", record)], vec![0], self.now);
             count += 1;
         }
         count
@@ -105,7 +105,9 @@ fn no_commit_passes_a_record_whose_outputs_were_refused() {
         assert_eq!(stage.transact(Some(ErrorReason::UnknownTopic)), input);
     }
     let late = stage.running.remove(0);
-    stage.session.finish_with(late, Vec::new(), stage.now);
+    stage
+        .session
+        .finish_with(late, Vec::new(), Vec::new(), stage.now);
     assert_eq!(stage.session.transaction(), None);
     assert_eq!(stage.sent(), "");
     let result = stage.session.result();
