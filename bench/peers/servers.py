@@ -135,7 +135,9 @@ def kelda(binary: Path, directory: Path, port: int) -> Command:
 def nats(directory: Path, port: int, fsync: bool) -> Command:
     config = directory / "nats.conf"
     sync = ", sync_interval: always" if fsync else ""
-    config.write_text(f'listen: "127.0.0.1:{port}"\njetstream {{ store_dir: "{directory}"{sync} }}\n')
+    # Each watch of a key is a consumer, and a stream has 1,000 by default.
+    limits = "limits { default_max_consumers: -1 }"
+    config.write_text(f'listen: "127.0.0.1:{port}"\njetstream {{ store_dir: "{directory}", {limits}{sync} }}\n')
     return [TARGET / "nats-server", "--config", config]
 
 
