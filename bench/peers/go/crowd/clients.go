@@ -2,12 +2,14 @@ package main
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"sync/atomic"
 
 	"bench/load"
 
 	kelda "github.com/kelda-io/kelda/clients/go"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -113,7 +115,12 @@ func kafkaConsumer(stop context.Context, number int, count *atomic.Int64) {
 	defer client.Close()
 	for stop.Err() == nil {
 		fetches := client.PollFetches(stop)
-		check(stop, fetches.Err())
+		fetches.EachError(func(_ string, _ int32, err error) {
+			// Retention may overtake a reader. The library goes on by itself, but reports it if that happens often.
+			if !errors.Is(err, kerr.OffsetOutOfRange) {
+				check(stop, err)
+			}
+		})
 		count.Add(int64(fetches.NumRecords()))
 	}
 }
