@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+import contextlib
 import os
 import shutil
 import signal
@@ -24,6 +25,8 @@ CLIENTS = Path(__file__).resolve().parents[1]
 SIDE_BY_SIDE = 5
 WAITING_SIDE_BY_SIDE = 3
 SECURE_SIDE_BY_SIDE = 2
+# Five drivers take about this long to start.
+RATED_SECONDS_APART = 5
 
 
 def parse_arguments():
@@ -76,7 +79,7 @@ async def play_case(scenario, party, language):
 
 async def play(run, name, turns, failures):
     scenario = SCENARIOS[name]
-    async with turns["waits" if scenario.waits else scenario.cluster]:
+    async with turns["rated" if scenario.rated else "waits" if scenario.waits else scenario.cluster]:
         cluster = await run.cluster(scenario.cluster) if scenario.cluster else None
         if scenario.cluster == "doomed":
             await cluster.heal()
@@ -95,9 +98,16 @@ async def play_all(run, names):
     turns = {None: asyncio.Semaphore(SIDE_BY_SIDE), "calm": asyncio.Semaphore(SIDE_BY_SIDE), "doomed": asyncio.Lock()}
     turns["waits"] = asyncio.Semaphore(WAITING_SIDE_BY_SIDE)
     turns["secure"] = asyncio.Semaphore(SECURE_SIDE_BY_SIDE)
+    turns["rated"] = contextlib.nullcontext()
     failures = {}
+
+    async def play_later(number, name):
+        await asyncio.sleep(number * RATED_SECONDS_APART)
+        await play(run, name, turns, failures)
+
     together = sorted((it for it in names if not SCENARIOS[it].alone), key=lambda it: not SCENARIOS[it].slow)
-    await all_of(*(play(run, name, turns, failures) for name in together))
+    await all_of(*(play(run, name, turns, failures) for name in together if not SCENARIOS[name].rated))
+    await all_of(*(play_later(*it) for it in enumerate(it for it in together if SCENARIOS[it].rated)))
     for name in names:
         if SCENARIOS[name].alone:
             await play(run, name, turns, failures)

@@ -101,19 +101,19 @@ async def member_works(case: Case, mode: str) -> None:
     same("records of the member", sorted(set(member.values)), sorted(texts))
 
 
-@scenario(slow=True, waits=True)
+@scenario(slow=True, rated=True)
 async def slow_link_producer(case: Case) -> None:
     (driver, link), topic = await all_of(far_driver(case), case.topic(replicas=1))
     await produces(case, driver, link, topic, noise(LONG_BACKLOG_BYTES))
 
 
-@scenario(waits=True)
+@scenario(rated=True)
 async def slow_link_reader(case: Case) -> None:
     (driver, link), (topic, texts) = await all_of(far_driver(case), backlog(case))
     await reads(driver, link, topic, texts)
 
 
-@scenario(waits=True)
+@scenario(rated=True)
 async def slow_link_large_record(case: Case) -> None:
     """No library can split this message, which takes half a minute in each direction."""
     (driver, link), topic = await all_of(far_driver(case), case.topic(replicas=1))
@@ -122,17 +122,17 @@ async def slow_link_large_record(case: Case) -> None:
     await reads(driver, link, topic, texts)
 
 
-@scenario(waits=True)
+@scenario(rated=True)
 async def slow_link_member(case: Case) -> None:
     await member_works(case, "log")
 
 
-@scenario(waits=True)
+@scenario(rated=True)
 async def slow_link_worker(case: Case) -> None:
     await member_works(case, "queue")
 
 
-@scenario(waits=True)
+@scenario(rated=True)
 async def slow_link_tables(case: Case) -> None:
     (driver, link), (topic, texts) = await all_of(far_driver(case), backlog(case))
     watch, seen = await driver.open("watch", topic, prefix=""), []

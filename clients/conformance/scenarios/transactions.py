@@ -192,7 +192,8 @@ async def traced_outputs_at_a_limit(case: Case) -> None:
 
         member = Member(driver, topic, mode, decide, transform=True, **options)
         if mode == "log":
-            is_error("an output that is too large by itself", await member.request.error(), reason="RECORD_TOO_LARGE")
+            error = await member.request.error()
+            require(error and "limit of 1000" in error["message"], f"the member did not end with the cause: {error}")
         else:
             await caught_up(case, member)
             await member.close()
