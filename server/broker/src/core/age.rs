@@ -76,6 +76,11 @@ impl AgeClock {
         now_ms.min(opened_with_ms.saturating_add(AHEAD_MAX_MS))
     }
 
+    /// A time that has come. A lone node cannot tell at first whether its clock has jumped while it was down.
+    pub(crate) fn certain_ms(&self) -> i64 {
+        self.now_since(1)
+    }
+
     /// How old at most is what was written since this node has started, if it is alone: then nobody tells it that its clock
     /// was behind.
     pub(crate) fn age_max(&self) -> Option<Duration> {

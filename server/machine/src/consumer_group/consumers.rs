@@ -108,10 +108,15 @@ impl ConsumerGroup {
     }
 
     /// Whether nobody is left for whom the queue of this name may keep the records of a topic. Without stored consumers, as in the
-    /// data of release 0.3, it cannot tell.
-    pub fn is_abandoned(&self, (name, topic): (&str, &str), access: &Access) -> bool {
+    /// data of release 0.3, it cannot tell. `certain_ms` is a time that has come even if the clock has jumped.
+    pub fn is_abandoned(
+        &self,
+        (name, topic): (&str, &str),
+        access: &Access,
+        certain_ms: i64,
+    ) -> bool {
         let (queue, records) = (Resource::ConsumerGroup(name), Resource::Topic(topic));
-        let wall_ms = self.now.wall_ms.saturating_sub(EXPIRY_GRACE_MS);
+        let wall_ms = certain_ms.saturating_sub(EXPIRY_GRACE_MS);
         let has_a_right = |consumer: &QueueConsumer| {
             // One without topics has set the queue up for workers that may still come.
             let has_set_up = consumer.topics.is_empty();
@@ -122,8 +127,11 @@ impl ConsumerGroup {
             })
         };
         let consumers = &self.settings.consumers;
+        let is_forgotten = |it: &QueueConsumer| access.may_have_forgotten(&it.principal, wall_ms);
         !consumers.is_empty()
-            && !consumers.iter().any(has_a_right)
+            && !consumers
+                .iter()
+                .any(|it| has_a_right(it) || is_forgotten(it))
             && !Audience::of(name, access, wall_ms).has_worker(topic, access)
     }
 

@@ -75,8 +75,13 @@ impl Outline {
     }
 
     /// As [`ConsumerGroup::is_abandoned`].
-    pub fn is_abandoned(&self, queue_and_topic: (&str, &str), access: &Access) -> bool {
-        self.group.is_abandoned(queue_and_topic, access)
+    pub fn is_abandoned(
+        &self,
+        queue_and_topic: (&str, &str),
+        access: &Access,
+        certain_ms: i64,
+    ) -> bool {
+        self.group.is_abandoned(queue_and_topic, access, certain_ms)
     }
 
     /// Whether only the whole consumer group can say where it is, or it has work that needs no call: members and leases to

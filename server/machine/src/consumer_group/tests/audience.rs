@@ -18,22 +18,25 @@ const LETTERS: Resource<'_> = Resource::Topic("mail.dlq");
 /// It may read the dead letters, but not their topic.
 const OPERATOR: Granted = ("cert:operator", Consume, LETTERS);
 
+pub(super) fn token(
+    (id, name, expire_time_ms, revoke_time_ms): (u64, &str, i64, Option<i64>),
+) -> v1::HashedToken {
+    v1::HashedToken {
+        token: Some(v1::Token {
+            id: TokenId(id).to_string(),
+            principal: format!("token:{name}"),
+            groups: vec!["token-group:team".to_owned()],
+            expire_time_ms,
+            revoke_time_ms,
+            ..Default::default()
+        }),
+        sha256: id.to_be_bytes().repeat(4).into(),
+        ..Default::default()
+    }
+}
+
 /// With three tokens in the group `team`, of which only `valid` is.
 pub(super) fn access(grants: &[Granted]) -> Access {
-    let token = |(id, name, expire_time_ms, revoke_time_ms): (u64, &str, i64, Option<i64>)| {
-        v1::HashedToken {
-            token: Some(v1::Token {
-                id: TokenId(id).to_string(),
-                principal: format!("token:{name}"),
-                groups: vec!["token-group:team".to_owned()],
-                expire_time_ms,
-                revoke_time_ms,
-                ..Default::default()
-            }),
-            sha256: id.to_be_bytes().repeat(4).into(),
-            ..Default::default()
-        }
-    };
     let grant = |&(principal, operation, resource): &Granted| v1::Grant {
         principal: principal.to_owned(),
         permission: Some((&Permission::new(operation, resource)).into()),

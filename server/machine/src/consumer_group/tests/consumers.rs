@@ -2,18 +2,19 @@
 
 use kelda_proto::{
     internal,
-    v1::{GroupTopics, ImportGroupRequest, QueueConsumer},
+    v1::{AccessExport, GroupTopics, ImportGroupRequest, QueueConsumer},
 };
 use kelda_types::access::{
     Identity,
     Operation::{Admin, Consume, Describe, Manage},
-    Resource,
+    Resource, TokenId,
 };
 
 use super::{
-    audience::{Granted, NOW_MS, access},
+    audience::{Granted, NOW_MS, access, token},
     *,
 };
+use crate::{access::TOKENS_MAX, consumer_group::consumers::EXPIRY_GRACE_MS};
 
 const QUEUE: Resource<'_> = Resource::ConsumerGroup("group");
 const TOPIC: Resource<'_> = Resource::Topic("t");
@@ -212,8 +213,10 @@ fn a_restored_queue_has_its_consumers() {
 fn a_queue_is_abandoned_once_no_worker_and_no_owner_of_the_topic_is_left() {
     let on_queue = |principal| (principal, Consume, QUEUE);
     let on_topic = |principal| (principal, Consume, TOPIC);
-    let is_abandoned =
-        |rig: &Rig, grants: &[Granted]| rig.outline().is_abandoned(("group", "t"), &access(grants));
+    let is_abandoned = |rig: &Rig, grants: &[Granted]| {
+        rig.outline()
+            .is_abandoned(("group", "t"), &access(grants), NOW_MS)
+    };
     let (mut rig, worker) = (queue(), [on_queue("cert:a"), on_topic("cert:a")]);
     assert!(!is_abandoned(&rig, &[]), "it knows no worker");
     call(&mut rig, "cert:a", &[], &worker);
@@ -238,14 +241,36 @@ fn a_revoked_token_ends_a_hold_at_once_and_an_expired_one_after_its_grace() {
     let is_abandoned = |principal, wall_ms| {
         let mut rig = queue();
         call(&mut rig, principal, &[], &grants);
-        rig.now.wall_ms = wall_ms;
+        // The clock itself has jumped by years.
+        rig.now.wall_ms = 1 << 40;
         let own = grants.map(|(_, operation, resource)| (principal, operation, resource));
-        rig.outline().is_abandoned(("group", "t"), &access(&own))
+        rig.outline()
+            .is_abandoned(("group", "t"), &access(&own), wall_ms)
     };
     assert!(is_abandoned("token:revoked", NOW_MS));
-    let end_ms = NOW_MS + crate::consumer_group::consumers::EXPIRY_GRACE_MS;
+    let end_ms = NOW_MS + EXPIRY_GRACE_MS;
     assert!(!is_abandoned("token:expired", end_ms - 1));
     assert!(is_abandoned("token:expired", end_ms));
+}
+
+#[test]
+fn an_expired_token_that_has_made_room_keeps_its_grace() {
+    let team = "token-group:team";
+    let grants = [(team, Consume, QUEUE), (team, Consume, TOPIC)];
+    let mut rig = queue();
+    call(&mut rig, "token:expired", &[], &grants);
+    let others = (10..8 + TOKENS_MAX as u64).map(|id| token((id, "other", NOW_MS + 1, None)));
+    let added = AccessExport {
+        tokens: others.collect(),
+        grants: Vec::new(),
+    };
+    let mut access = access(&[]);
+    access.add(&added, NOW_MS).unwrap();
+    assert!(access.token_by_id(TokenId(2)).is_none());
+    let is_abandoned = |wall_ms| rig.outline().is_abandoned(("group", "t"), &access, wall_ms);
+    let end_ms = NOW_MS + EXPIRY_GRACE_MS;
+    assert!(!is_abandoned(end_ms - 1));
+    assert!(is_abandoned(end_ms + 1));
 }
 
 #[test]
@@ -261,7 +286,10 @@ fn a_queue_in_a_full_table_remembers_its_next_worker() {
         &access(&grants),
         protocol::THIRD,
     );
-    assert!(!rig.group.is_abandoned(("group", "t"), &access(&grants)));
+    assert!(
+        !rig.group
+            .is_abandoned(("group", "t"), &access(&grants), NOW_MS)
+    );
 }
 
 #[test]

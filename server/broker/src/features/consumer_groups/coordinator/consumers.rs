@@ -193,13 +193,14 @@ impl Running {
 
     /// Whether the queue has no right to keep the records of a topic any more.
     pub(super) fn is_abandoned(&self, topic: &str) -> bool {
+        let certain_ms = self.context.age.certain_ms();
         self.context.auth == Mode::Enforce
             && self.with_state(|state, catalog| {
                 state.group.is_queue()
                     && !self.may_read(state, catalog, topic)
                     && state
                         .group
-                        .is_abandoned((&self.name, topic), catalog.access())
+                        .is_abandoned((&self.name, topic), catalog.access(), certain_ms)
             })
     }
 

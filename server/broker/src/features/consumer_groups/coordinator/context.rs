@@ -31,7 +31,7 @@ pub(crate) struct CoordinatorContext {
     pub(super) auth: Mode,
     pub(super) partitions: NodeShares,
     pub(super) misfits: Misfits,
-    age: AgeClock,
+    pub(super) age: AgeClock,
     /// Notified when a table has a stage after a write.
     pub(super) staged: Notify,
     pub(super) snapshots: Snapshots,

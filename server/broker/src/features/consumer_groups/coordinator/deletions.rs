@@ -199,8 +199,10 @@ impl Round<'_> {
         match running.filter(|it| it.is_loaded()) {
             Some(running) => running.is_abandoned(topic),
             None => {
+                let (catalog, certain_ms) =
+                    (self.context.catalog.view(), self.context.age.certain_ms());
                 self.context.auth == Mode::Enforce
-                    && outline.is_abandoned((name, topic), self.context.catalog.view().access())
+                    && outline.is_abandoned((name, topic), catalog.access(), certain_ms)
             }
         }
     }
