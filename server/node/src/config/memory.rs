@@ -59,6 +59,8 @@ impl Config {
             PROGRAM_BYTES,
             self.tail_bytes,
             self.cache_bytes,
+            // Rows on their way to another volume.
+            self.cache_bytes,
             self.receive_bytes,
             // Requests that their calls have not read yet.
             self.receive_bytes / 4,

@@ -17,6 +17,8 @@ const STEP_BYTES_MIN: u64 = 1 << 20;
 /// Credit with which a step does not wait for the end of the pause.
 const CREDIT_DUE: u64 = 8 << 20;
 const STEP_BYTES_MAX: u64 = 24 << 20;
+/// A step is not split further, since each part takes syncs.
+const PART_BYTES_MIN: u64 = 4 << 20;
 /// Bytes that may be copied for each byte written. When a rewrite is due, the emptiest volume is about three quarters live
 /// at most.
 const COPIES_PER_BYTE: u64 = 3;
@@ -46,8 +48,11 @@ impl Pace {
         self.share.wait(Instant::now())
     }
 
-    pub(super) fn step_bytes(&self) -> u64 {
-        self.credit.clamp(STEP_BYTES_MIN, STEP_BYTES_MAX)
+    /// The bytes of each part of the next step. A part is in memory as a whole, so it is no larger than the cache.
+    pub(super) fn parts(&self, cache_bytes: usize) -> impl Iterator<Item = u64> + use<> {
+        let bytes = self.credit.clamp(STEP_BYTES_MIN, STEP_BYTES_MAX);
+        let count = bytes.div_ceil(PART_BYTES_MIN.max(cache_bytes as u64));
+        (0..count).map(move |_| bytes / count)
     }
 
     /// Each checkpoint asks for a step, and most of these find nothing to reclaim.
@@ -63,6 +68,18 @@ impl Pace {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_small_cache_splits_a_step_without_slowing_it() {
+        let mut pace = Pace::new(&Budget::default());
+        let parts =
+            |pace: &Pace, mib: usize| Vec::from_iter(pace.parts(mib << 20).map(|it| it >> 20));
+        assert_eq!(parts(&pace, 4), [1]);
+        pace.wrote(100 << 20);
+        assert_eq!(parts(&pace, 32), [24]);
+        assert_eq!(parts(&pace, 10), [8; 3]);
+        assert_eq!(parts(&pace, 0), [4; 6]);
+    }
 
     #[test]
     fn a_step_that_finds_nothing_slows_no_other_work() {

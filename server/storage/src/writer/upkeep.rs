@@ -82,8 +82,10 @@ impl Writer {
     fn keep_up(&self) -> Result<(), Error> {
         self.tidy()?;
         if self.reclaims_in() == Some(Duration::ZERO) {
-            let bytes = self.pace.locked().step_bytes();
-            self.with_engine(|it| it.reclaim(bytes))?;
+            let parts = self.pace.locked().parts(self.shared.config.cache_bytes);
+            for bytes in parts.take_while(|_| self.shared.backend.reclaims()) {
+                self.with_engine(|it| it.reclaim(bytes))?;
+            }
             self.pace.locked().stepped(self.shared.backend.reclaims());
         }
         let (checkpoint, suspects) =
