@@ -287,3 +287,24 @@ fn batch_size(text: &str) -> Result<usize, String> {
         .filter(fits)
         .ok_or_else(|| format!("must be at most {BATCH_BYTES_DEFAULT}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches as _};
+
+    use super::*;
+
+    #[test]
+    fn only_the_default_delivery_timeout_is_extended_on_a_slow_link() {
+        let timeout_of = |line: &str| {
+            let command = Produce::augment_args(Command::new("produce"));
+            let produce = Produce::from_arg_matches(&command.get_matches_from(line.split(' ')));
+            produce.unwrap().producer_options().delivery_timeout
+        };
+        assert_eq!(timeout_of("produce t"), kelda_client::soft_timeout(30));
+        assert_eq!(
+            timeout_of("produce t --delivery-timeout 30s"),
+            Duration::from_secs(30)
+        );
+    }
+}

@@ -65,3 +65,21 @@ fn read<T>(file: &PemFile, parse: impl FnOnce(&str) -> Result<T, Invalid>) -> Re
     }
     parse(&decode(&bytes)).map_err(|error| Error::Malformed(file.variable.clone(), error))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_may_be_named_from_the_home_directory() {
+        let home = std::env::home_dir().unwrap().canonicalize().unwrap();
+        let to_root = "../".repeat(home.components().count());
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "content").unwrap();
+        let named = PemFile {
+            variable: "OTEL_EXPORTER_OTLP_CERTIFICATE".to_owned(),
+            path: format!("$HOME/{to_root}{}", file.path().display()),
+        };
+        assert_eq!(read(&named, |it| Ok(it.to_owned())).unwrap(), "content");
+    }
+}
