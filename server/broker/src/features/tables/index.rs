@@ -116,7 +116,7 @@ impl Budget {
     }
 }
 
-/// The tenant of a table. A topic stores none, but a tenant can make many only by a grant on a prefix.
+/// The tenant of a table. A topic stores none, so the prefix under which a tenant may create topics stands for it.
 pub(super) fn owner_of(topic: &str, access: &Access) -> u64 {
     let prefixes = access.grants().map(|it| it.permission).filter(|it| {
         it.scope == Scope::TopicPrefix
