@@ -135,8 +135,9 @@ bench-peers: tools
 	python3 -B bench/report
 
 # Counts the instructions, allocations, system calls and syncs for each record, and compares them with bench/counts.tsv.
+# An incremental build takes up to a tenth more instructions than the recorded one.
 counts: tools
-	$(AS_SHIPPED) cargo build --profile measure --locked -p kelda-cli
+	CARGO_INCREMENTAL=0 $(AS_SHIPPED) cargo build --profile measure --locked -p kelda-cli
 	python3 -B bench/peers/counts.py target/measure/kelda $(if $(RECORD),--record)
 
 bench-console: console-tools

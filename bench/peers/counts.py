@@ -85,7 +85,7 @@ def row(load: str, counts: Figures) -> str:
 def main() -> int:
     """Returns 1 if a count deviates from the recorded one."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("binary", type=Path, help="a build of kelda with the profile `measure`")
+    parser.add_argument("binary", type=Path, help="kelda, built with the profile `measure` and CARGO_INCREMENTAL=0")
     parser.add_argument("--record", action="store_true", help=f"write the counts to {RECORDED.name}")
     arguments = parser.parse_args()
     output_of(["make", "-sC", HERE, "go-peers", "target/steady.so"], INSTALL_SECONDS_MAX)
