@@ -47,6 +47,8 @@ impl Tier {
             former_marker: known.marker,
             marker,
         };
+        // A check that has found a conflict before the adoption must not write it afterwards.
+        let _turn = self.announced.lock().await;
         if !self.commit(Command::AdoptTier(adopt)).await {
             let text = "the catalog has not recorded it: most nodes must run";
             return Err(StoreError::Failed(text.to_owned()));

@@ -77,12 +77,17 @@ impl Reach {
         }
         // This command has no effect, and brings the catalog of this node up to date.
         let known = tier.catalog.view().tier().clone();
-        let is_current = tier.commit(Command::PinTier(known.marker)).await
-            && tier
-                .place(log)
-                .is_some_and(|it| it.generation == self.generation);
+        let has_generation = || {
+            tier.place(log)
+                .is_some_and(|it| it.generation == self.generation)
+        };
+        let is_current = tier.commit(Command::PinTier(known.marker)).await && has_generation();
         if !is_current || !group.confirm_lead().await || group.term() != self.term {
             return Ok(is_current && !log.may_lead());
+        }
+        let _turn = tier.announced.lock().await;
+        if !has_generation() {
+            return Ok(false);
         }
         if self.exceeds(log) {
             tracing::error!(

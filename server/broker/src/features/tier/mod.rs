@@ -173,7 +173,7 @@ pub(crate) struct Tier {
     repairing: tokio::sync::Mutex<()>,
     /// The turns of callers that compare a partition with the store.
     comparing: Semaphore,
-    /// When this process has written its incarnation to the store.
+    /// When this process has written its incarnation to the store. Whoever writes or deletes the conflict holds it too.
     announced: tokio::sync::Mutex<Option<Instant>>,
     searches: recovery::Searches,
 }
