@@ -1,6 +1,5 @@
 //! Reads parts of entries that no offset row names.
 
-use bytes::Bytes;
 use kelda_types::OffsetRow;
 
 use super::backend::Read;
@@ -34,18 +33,11 @@ fn stored(view: &dyn Read, place: Place, rows: &[OffsetRow]) -> Result<Vec<Batch
     let (mut found, mut read_bytes) = (Vec::new(), 0);
     for of_entry in rows.chunk_by(|a, b| a.index == b.index) {
         let read = reader::batches_of(view, place, of_entry, usize::MAX);
-        let mut batches = unless_found(&found, read)?;
+        let batches = unless_found(&found, read)?;
         let entry_bytes = batches.first().and_then(|it| it.buffer_bytes).unwrap_or(0);
-        // The parts of many transactions share an entry, and each would keep a copy of it alive.
-        if batches.iter().map(|it| it.part.bytes.len()).sum::<usize>() < entry_bytes / 2 {
-            for batch in &mut batches {
-                batch.part.bytes = Bytes::copy_from_slice(&batch.part.bytes);
-                batch.buffer_bytes = Some(batch.part.bytes.len());
-            }
-        }
         read_bytes += entry_bytes;
         let is_last = batches.len() < of_entry.len() || read_bytes >= STEP_BYTES;
-        found.extend(batches);
+        found.extend(reader::detached(batches));
         if is_last {
             break;
         }

@@ -359,11 +359,15 @@ impl RaftGroupStore {
             let batches = match source {
                 Batches::Memory(batches) => batches,
                 Batches::Rows(rows) => {
-                    let read = move |view: &dyn Read| reader::batches_of(view, place, &rows, step);
+                    let read = move |view: &dyn Read| {
+                        reader::batches_of(view, place, &rows, step).map(reader::detached)
+                    };
                     unless_found(&found, self.view(read).await)?
                 }
                 Batches::Disk => {
-                    let read = move |view: &dyn Read| reader::batches(view, place, next, to, step);
+                    let read = move |view: &dyn Read| {
+                        reader::batches(view, place, next, to, step).map(reader::detached)
+                    };
                     let batches = unless_found(&found, self.view(read).await)?;
                     // Nothing on disk at or behind `next`: perhaps all of it is only in memory yet.
                     match self.group.with(|tail| tail.first_base()) {

@@ -6,7 +6,7 @@ mod offsets;
 mod state;
 
 pub(super) use log::{entries, head, heads};
-pub(super) use offsets::{batches, batches_of, bracket, decode_block, find, floor};
+pub(super) use offsets::{batches, batches_of, bracket, decode_block, detached, find, floor};
 pub(super) use state::{
     Bounds, Leaders, bounds, digest, leader_ends, meta, meta_id, places, state, state_rows,
 };

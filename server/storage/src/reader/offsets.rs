@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use kelda_types::{LogIndex, Offset, OffsetRow};
 
 use super::{Bounds, bounds, corrupt, corrupt_row, log, missing, up_to_damage};
@@ -119,6 +119,25 @@ pub(crate) fn batches_of(
         Ok(fits.then_some(batch))
     });
     up_to_damage(read.map_while(Result::transpose))
+}
+
+/// Copies the batches that, with its header, are less than half of their entry. They would keep all of it alive, which no budget counts.
+pub(crate) fn detached(mut batches: Vec<BatchRead>) -> Vec<BatchRead> {
+    for of_entry in batches.chunk_by_mut(|a, b| a.row.index == b.row.index) {
+        let bytes: usize = of_entry.iter().map(|it| it.part.bytes.len()).sum();
+        let first = &of_entry[0];
+        if first.header.len() + bytes >= first.buffer_bytes.unwrap_or(0) / 2 {
+            continue;
+        }
+        let header = Bytes::copy_from_slice(&first.header);
+        let mut buffer = BytesMut::with_capacity(bytes);
+        for batch in of_entry {
+            buffer.extend_from_slice(&batch.part.bytes);
+            batch.part.bytes = buffer.split().freeze();
+            (batch.header, batch.buffer_bytes) = (header.clone(), Some(bytes));
+        }
+    }
+    batches
 }
 
 /// Whether a read that has `taken` bytes ends before this entry. An entry is read whole, however little of it fits.

@@ -31,6 +31,7 @@ suite! {
     a_purge_beyond_the_end_moves_the_end
     votes_snapshots_and_states_are_loaded_again
     batches_are_found_by_offset
+    a_small_batch_keeps_no_large_entry_alive
     searches_agree_with_a_linear_scan
     batches_without_memory_are_read_from_the_tables
     a_deleted_group_leaves_nothing
@@ -263,6 +264,17 @@ mod cases {
             )
         });
         assert_eq!(state.state_rows, expected);
+    }
+
+    pub(super) async fn a_small_batch_keeps_no_large_entry_alive(storage: &Storage) {
+        let (group, written) = (storage.group(GROUP), entries(1, 0..1, &[90_000, 3, 4]));
+        fill(&group, &written).await;
+        forget_tail(storage, &group).await;
+        let read = group.read_batches(Offset(10), Offset(30), usize::MAX).await;
+        let read = read.unwrap();
+        assert!(read.iter().map(|it| &it.part).eq(&written[0].parts[1..]));
+        assert_eq!(read[1].header, written[0].header);
+        assert_eq!(read[1].buffer_bytes, Some(7));
     }
 
     pub(super) async fn batches_are_found_by_offset(storage: &Storage) {
