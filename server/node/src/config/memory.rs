@@ -19,7 +19,7 @@ pub const MEMORY_BYTES_MIN: u64 = 64 << 20;
 const PROGRAM_BYTES: usize = 40 * MIB;
 /// A batch of a Kafka producer is decompressed, converted, and compressed again.
 const CONVERTED_BYTES_MAX: usize = 40 * MIB;
-/// Rows on their way to another volume. A smaller cache limits them further.
+/// Rows on their way to another volume, for each writer. A smaller cache limits them further.
 const REWRITTEN_BYTES_MAX: usize = 24 * MIB;
 /// The indexes of the tier's objects.
 const TIER_INDEX_BYTES: usize = 16 * MIB;
@@ -57,11 +57,12 @@ impl Config {
             Some(_) => CONVERTED_BYTES_MAX,
             None => DECOMPRESSED_BYTES_MAX,
         };
+        let writers = self.storage_writers.max(self.data_dir.len()).max(1);
         let parts = [
             PROGRAM_BYTES,
             self.tail_bytes,
             self.cache_bytes,
-            self.cache_bytes.min(REWRITTEN_BYTES_MAX),
+            self.cache_bytes.min(writers * REWRITTEN_BYTES_MAX),
             self.receive_bytes,
             // Requests that their calls have not read yet.
             self.receive_bytes / 4,
