@@ -29,6 +29,9 @@ pub(crate) struct AgeClock {
 
 /// What the clock is ahead of the time since the start.
 struct Seen {
+    /// What it was at the start, or when other nodes first told the time soon after it.
+    first: i64,
+    was_told: bool,
     /// What is believed.
     trusted: i64,
     /// What it was lately, and since when.
@@ -76,9 +79,16 @@ impl AgeClock {
         now_ms.min(opened_with_ms.saturating_add(AHEAD_MAX_MS))
     }
 
-    /// A time that has come. A lone node cannot tell at first whether its clock has jumped while it was down.
+    /// A time that has come: it counts no jump forward, however long that lasts. A lone node cannot tell at first whether its clock
+    /// has jumped while it was down.
     pub(crate) fn certain_ms(&self) -> i64 {
-        self.now_since(1)
+        self.now_since(1).min(self.without_jumps(self.elapsed()))
+    }
+
+    fn without_jumps(&self, elapsed: Duration) -> i64 {
+        let elapsed_ms = i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX);
+        let first = self.seen.locked().as_ref().map_or(0, |it| it.first);
+        first.saturating_add(elapsed_ms)
     }
 
     /// How old at most is what was written since this node has started, if it is alone: then nobody tells it that its clock
@@ -92,10 +102,15 @@ impl AgeClock {
         let ahead = clock_ms.saturating_sub(elapsed_ms);
         let mut seen = self.seen.locked();
         let seen = seen.get_or_insert(Seen {
+            first: ahead,
+            was_told: false,
             trusted: ahead,
             lately: ahead,
             since: elapsed,
         });
+        if !seen.was_told && elapsed < LASTS && self.clocks.are_told() {
+            (seen.first, seen.was_told) = (ahead, true);
+        }
         if ahead.abs_diff(seen.lately) > STEADY_MS.unsigned_abs() {
             seen.lately = ahead;
             seen.since = elapsed;
@@ -129,6 +144,10 @@ mod tests {
         assert_eq!(at(300, DAY), 0, "nobody has looked for long");
         assert_eq!(at(330, DAY), 0);
         assert_eq!(at(365, DAY), DAY, "it lasts");
+        assert_eq!(
+            clock.without_jumps(Duration::from_mins(365)),
+            NOW + 365 * MINUTE
+        );
         assert_eq!(at(366, -DAY), -DAY);
         assert_eq!(at(367, 0), 0, "it is known to be no jump");
     }

@@ -57,16 +57,12 @@ impl Access {
         principal.starts_with("token:").then_some(own)
     }
 
-    /// Whether a principal has no token only because those that were valid at this time may have made room for new ones.
-    pub fn may_have_forgotten(&self, principal: &str, wall_ms: i64) -> bool {
+    /// Whether tokens that were valid at this time may have made room for new ones.
+    pub fn may_have_forgotten(&self, wall_ms: i64) -> bool {
         let Tokens { by_id, bytes, .. } = &self.tokens;
         // Tokens leave only a full table, which stays nearly full, and those that have expired first leave first.
-        let speaks_against = |it: &Token| {
-            it.identity.principal.as_str() == principal || it.expire_time_ms <= wall_ms
-        };
-        principal.starts_with("token:")
-            && (by_id.size() > TOKENS_MAX / 2 || *bytes > TOKENS_BYTES_MAX / 2)
-            && !self.tokens().any(speaks_against)
+        (by_id.size() > TOKENS_MAX / 10 * 9 || *bytes > TOKENS_BYTES_MAX / 10 * 9)
+            && self.tokens().all(|it| it.expire_time_ms > wall_ms)
     }
 
     /// The tokens of a principal that have keys for SCRAM, with the latest expiry first and the revoked ones last.

@@ -117,21 +117,26 @@ impl ConsumerGroup {
     ) -> bool {
         let (queue, records) = (Resource::ConsumerGroup(name), Resource::Topic(topic));
         let wall_ms = certain_ms.saturating_sub(EXPIRY_GRACE_MS);
+        let may_have_forgotten = access.may_have_forgotten(wall_ms);
         let has_a_right = |consumer: &QueueConsumer| {
             // One without topics has set the queue up for workers that may still come.
             let has_set_up = consumer.topics.is_empty();
-            identities(consumer, access, wall_ms).iter().any(|it| {
+            let mut all = identities(consumer, access, wall_ms);
+            // The token of its last call may be gone, although it is within its grace.
+            all.extend(
+                may_have_forgotten
+                    .then(|| last_identity(consumer))
+                    .flatten(),
+            );
+            all.iter().any(|it| {
                 let may = |operation, resource| access.allows(it, operation, resource);
                 let has_queue = may(Consume, queue) || (has_set_up && may(Manage, queue));
                 (has_queue && may(Consume, records)) || may(Manage, records)
             })
         };
         let consumers = &self.settings.consumers;
-        let is_forgotten = |it: &QueueConsumer| access.may_have_forgotten(&it.principal, wall_ms);
         !consumers.is_empty()
-            && !consumers
-                .iter()
-                .any(|it| has_a_right(it) || is_forgotten(it))
+            && !consumers.iter().any(has_a_right)
             && !Audience::of(name, access, wall_ms).has_worker(topic, access)
     }
 
@@ -222,8 +227,11 @@ fn identities(consumer: &QueueConsumer, access: &Access, wall_ms: i64) -> Vec<Ar
     if let Some(own) = access.token_identities(&consumer.principal, wall_ms) {
         return own.cloned().collect();
     }
-    let identity = Identity::parse(&consumer.principal, &consumer.groups);
-    Vec::from_iter(identity.map(Arc::new))
+    Vec::from_iter(last_identity(consumer))
+}
+
+fn last_identity(consumer: &QueueConsumer) -> Option<Arc<Identity>> {
+    Identity::parse(&consumer.principal, &consumer.groups).map(Arc::new)
 }
 
 /// A JWT may name hundreds of groups, so those come first that give the grants which matter here.

@@ -254,23 +254,27 @@ fn a_revoked_token_ends_a_hold_at_once_and_an_expired_one_after_its_grace() {
 }
 
 #[test]
-fn an_expired_token_that_has_made_room_keeps_its_grace() {
+fn an_expired_token_that_has_made_room_keeps_its_grace_while_it_has_its_grants() {
     let team = "token-group:team";
     let grants = [(team, Consume, QUEUE), (team, Consume, TOPIC)];
     let mut rig = queue();
-    call(&mut rig, "token:expired", &[], &grants);
-    let others = (10..8 + TOKENS_MAX as u64).map(|id| token((id, "other", NOW_MS + 1, None)));
-    let added = AccessExport {
-        tokens: others.collect(),
-        grants: Vec::new(),
+    call(&mut rig, "token:expired", &[team.to_owned()], &grants);
+    let is_abandoned = |grants, wall_ms| {
+        let others = (10..7 + TOKENS_MAX as u64).map(|id| token((id, "other", NOW_MS + 1, None)));
+        let replaced = token((9, "expired", 1 << 40, Some(1)));
+        let added = AccessExport {
+            tokens: others.chain([replaced]).collect(),
+            grants: Vec::new(),
+        };
+        let mut access = access(grants);
+        access.add(&added, NOW_MS).unwrap();
+        assert!(access.token_by_id(TokenId(2)).is_none());
+        rig.outline().is_abandoned(("group", "t"), &access, wall_ms)
     };
-    let mut access = access(&[]);
-    access.add(&added, NOW_MS).unwrap();
-    assert!(access.token_by_id(TokenId(2)).is_none());
-    let is_abandoned = |wall_ms| rig.outline().is_abandoned(("group", "t"), &access, wall_ms);
     let end_ms = NOW_MS + EXPIRY_GRACE_MS;
-    assert!(!is_abandoned(end_ms - 1));
-    assert!(is_abandoned(end_ms + 1));
+    assert!(!is_abandoned(&grants, end_ms - 1));
+    assert!(is_abandoned(&grants, end_ms + 1));
+    assert!(is_abandoned(&[], end_ms - 1));
 }
 
 #[test]
