@@ -53,6 +53,7 @@ macro_rules! client_methods { ($macro:ident) => { $macro! {
         ListKeys: Unary list_keys, Revocable, [Consume on topic];
         ListKeyRevisions: Unary list_key_revisions, Revocable, [Consume on topic];
         WatchKeys: Stream watch_keys, Revocable, [Consume on topic];
+        MultiplexWatches: Raw multiplex_watches, Revocable, [in handler];
         CompactTopic: Unary compact_topic, AuditedWrite, [Manage on topic] audit(topic, accept_loss);
         DescribeTable: Unary describe_table, Revocable, [Describe on topic];
     }

@@ -7,6 +7,7 @@
 package keldav1
 
 import (
+	status "google.golang.org/genproto/googleapis/rpc/status"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -1551,6 +1552,281 @@ func (x *WatchKeysResponse) GetSchemaVersion() int32 {
 	return 0
 }
 
+// Starts or cancels a watch.
+type MultiplexWatchesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The client's number for the watch. That of a start MUST be above 0, and above all earlier ones of the stream.
+	WatchId uint64 `protobuf:"varint,1,opt,name=watch_id,json=watchId,proto3" json:"watch_id,omitempty"`
+	// What to do.
+	//
+	// Types that are valid to be assigned to Action:
+	//
+	//	*MultiplexWatchesRequest_Start
+	//	*MultiplexWatchesRequest_Cancel
+	Action        isMultiplexWatchesRequest_Action `protobuf_oneof:"action"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MultiplexWatchesRequest) Reset() {
+	*x = MultiplexWatchesRequest{}
+	mi := &file_kelda_v1_table_service_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MultiplexWatchesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MultiplexWatchesRequest) ProtoMessage() {}
+
+func (x *MultiplexWatchesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_table_service_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MultiplexWatchesRequest.ProtoReflect.Descriptor instead.
+func (*MultiplexWatchesRequest) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *MultiplexWatchesRequest) GetWatchId() uint64 {
+	if x != nil {
+		return x.WatchId
+	}
+	return 0
+}
+
+func (x *MultiplexWatchesRequest) GetAction() isMultiplexWatchesRequest_Action {
+	if x != nil {
+		return x.Action
+	}
+	return nil
+}
+
+func (x *MultiplexWatchesRequest) GetStart() *WatchKeysRequest {
+	if x != nil {
+		if x, ok := x.Action.(*MultiplexWatchesRequest_Start); ok {
+			return x.Start
+		}
+	}
+	return nil
+}
+
+func (x *MultiplexWatchesRequest) GetCancel() *CancelWatch {
+	if x != nil {
+		if x, ok := x.Action.(*MultiplexWatchesRequest_Cancel); ok {
+			return x.Cancel
+		}
+	}
+	return nil
+}
+
+type isMultiplexWatchesRequest_Action interface {
+	isMultiplexWatchesRequest_Action()
+}
+
+type MultiplexWatchesRequest_Start struct {
+	// Starts it. All watches of a stream MUST have the same topic.
+	Start *WatchKeysRequest `protobuf:"bytes,2,opt,name=start,proto3,oneof"`
+}
+
+type MultiplexWatchesRequest_Cancel struct {
+	// Ends it, if it still runs. Ignore its updates that are already on their way.
+	Cancel *CancelWatch `protobuf:"bytes,3,opt,name=cancel,proto3,oneof"`
+}
+
+func (*MultiplexWatchesRequest_Start) isMultiplexWatchesRequest_Action() {}
+
+func (*MultiplexWatchesRequest_Cancel) isMultiplexWatchesRequest_Action() {}
+
+// Ends a watch.
+type CancelWatch struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CancelWatch) Reset() {
+	*x = CancelWatch{}
+	mi := &file_kelda_v1_table_service_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CancelWatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CancelWatch) ProtoMessage() {}
+
+func (x *CancelWatch) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_table_service_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CancelWatch.ProtoReflect.Descriptor instead.
+func (*CancelWatch) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{18}
+}
+
+// News for the watches of a stream.
+type MultiplexWatchesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most one for each watch. None in a heartbeat.
+	Updates       []*WatchUpdate `protobuf:"bytes,1,rep,name=updates,proto3" json:"updates,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MultiplexWatchesResponse) Reset() {
+	*x = MultiplexWatchesResponse{}
+	mi := &file_kelda_v1_table_service_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MultiplexWatchesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MultiplexWatchesResponse) ProtoMessage() {}
+
+func (x *MultiplexWatchesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_table_service_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MultiplexWatchesResponse.ProtoReflect.Descriptor instead.
+func (*MultiplexWatchesResponse) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *MultiplexWatchesResponse) GetUpdates() []*WatchUpdate {
+	if x != nil {
+		return x.Updates
+	}
+	return nil
+}
+
+// News for one watch.
+type WatchUpdate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in its start.
+	WatchId uint64 `protobuf:"varint,1,opt,name=watch_id,json=watchId,proto3" json:"watch_id,omitempty"`
+	// The news.
+	//
+	// Types that are valid to be assigned to Update:
+	//
+	//	*WatchUpdate_Message
+	//	*WatchUpdate_Error
+	Update        isWatchUpdate_Update `protobuf_oneof:"update"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchUpdate) Reset() {
+	*x = WatchUpdate{}
+	mi := &file_kelda_v1_table_service_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchUpdate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchUpdate) ProtoMessage() {}
+
+func (x *WatchUpdate) ProtoReflect() protoreflect.Message {
+	mi := &file_kelda_v1_table_service_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchUpdate.ProtoReflect.Descriptor instead.
+func (*WatchUpdate) Descriptor() ([]byte, []int) {
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *WatchUpdate) GetWatchId() uint64 {
+	if x != nil {
+		return x.WatchId
+	}
+	return 0
+}
+
+func (x *WatchUpdate) GetUpdate() isWatchUpdate_Update {
+	if x != nil {
+		return x.Update
+	}
+	return nil
+}
+
+func (x *WatchUpdate) GetMessage() *WatchKeysResponse {
+	if x != nil {
+		if x, ok := x.Update.(*WatchUpdate_Message); ok {
+			return x.Message
+		}
+	}
+	return nil
+}
+
+func (x *WatchUpdate) GetError() *status.Status {
+	if x != nil {
+		if x, ok := x.Update.(*WatchUpdate_Error); ok {
+			return x.Error
+		}
+	}
+	return nil
+}
+
+type isWatchUpdate_Update interface {
+	isWatchUpdate_Update()
+}
+
+type WatchUpdate_Message struct {
+	// Its next message, as in WatchKeys. The first comes at once.
+	Message *WatchKeysResponse `protobuf:"bytes,2,opt,name=message,proto3,oneof"`
+}
+
+type WatchUpdate_Error struct {
+	// It has ended with an error of WatchKeys. The other watches go on.
+	Error *status.Status `protobuf:"bytes,3,opt,name=error,proto3,oneof"`
+}
+
+func (*WatchUpdate_Message) isWatchUpdate_Update() {}
+
+func (*WatchUpdate_Error) isWatchUpdate_Update() {}
+
 // Asks for a pass.
 type CompactTopicRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1570,7 +1846,7 @@ type CompactTopicRequest struct {
 
 func (x *CompactTopicRequest) Reset() {
 	*x = CompactTopicRequest{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1582,7 +1858,7 @@ func (x *CompactTopicRequest) String() string {
 func (*CompactTopicRequest) ProtoMessage() {}
 
 func (x *CompactTopicRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[17]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1595,7 +1871,7 @@ func (x *CompactTopicRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactTopicRequest.ProtoReflect.Descriptor instead.
 func (*CompactTopicRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{17}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CompactTopicRequest) GetTopic() string {
@@ -1632,7 +1908,7 @@ type CompactTopicResponse struct {
 
 func (x *CompactTopicResponse) Reset() {
 	*x = CompactTopicResponse{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1644,7 +1920,7 @@ func (x *CompactTopicResponse) String() string {
 func (*CompactTopicResponse) ProtoMessage() {}
 
 func (x *CompactTopicResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[18]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1657,7 +1933,7 @@ func (x *CompactTopicResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactTopicResponse.ProtoReflect.Descriptor instead.
 func (*CompactTopicResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{18}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CompactTopicResponse) GetPartitions() []*TablePartition {
@@ -1687,7 +1963,7 @@ type DescribeTableRequest struct {
 
 func (x *DescribeTableRequest) Reset() {
 	*x = DescribeTableRequest{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[19]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1699,7 +1975,7 @@ func (x *DescribeTableRequest) String() string {
 func (*DescribeTableRequest) ProtoMessage() {}
 
 func (x *DescribeTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[19]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1712,7 +1988,7 @@ func (x *DescribeTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeTableRequest.ProtoReflect.Descriptor instead.
 func (*DescribeTableRequest) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{19}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DescribeTableRequest) GetTopic() string {
@@ -1742,7 +2018,7 @@ type DescribeTableResponse struct {
 
 func (x *DescribeTableResponse) Reset() {
 	*x = DescribeTableResponse{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[20]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1754,7 +2030,7 @@ func (x *DescribeTableResponse) String() string {
 func (*DescribeTableResponse) ProtoMessage() {}
 
 func (x *DescribeTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[20]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1767,7 +2043,7 @@ func (x *DescribeTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeTableResponse.ProtoReflect.Descriptor instead.
 func (*DescribeTableResponse) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{20}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DescribeTableResponse) GetPartitions() []*TablePartition {
@@ -1823,7 +2099,7 @@ type TablePartition struct {
 
 func (x *TablePartition) Reset() {
 	*x = TablePartition{}
-	mi := &file_kelda_v1_table_service_proto_msgTypes[21]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1835,7 +2111,7 @@ func (x *TablePartition) String() string {
 func (*TablePartition) ProtoMessage() {}
 
 func (x *TablePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_kelda_v1_table_service_proto_msgTypes[21]
+	mi := &file_kelda_v1_table_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1848,7 +2124,7 @@ func (x *TablePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TablePartition.ProtoReflect.Descriptor instead.
 func (*TablePartition) Descriptor() ([]byte, []int) {
-	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{21}
+	return file_kelda_v1_table_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TablePartition) GetPartition() int32 {
@@ -1960,7 +2236,7 @@ var File_kelda_v1_table_service_proto protoreflect.FileDescriptor
 
 const file_kelda_v1_table_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1ckelda/v1/table_service.proto\x12\bkelda.v1\x1a\x15kelda/v1/record.proto\"\xb4\x02\n" +
+	"\x1ckelda/v1/table_service.proto\x12\bkelda.v1\x1a\x17google/rpc/status.proto\x1a\x15kelda/v1/record.proto\"\xb4\x02\n" +
 	"\bKeyEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01\x12\x1f\n" +
@@ -2087,7 +2363,20 @@ const file_kelda_v1_table_service_proto_rawDesc = "" +
 	"\acurrent\x18\x02 \x01(\bR\acurrent\x12!\n" +
 	"\fresume_token\x18\x03 \x01(\tR\vresumeToken\x12\x19\n" +
 	"\btopic_id\x18\x04 \x01(\x04R\atopicId\x12%\n" +
-	"\x0eschema_version\x18\x05 \x01(\x05R\rschemaVersion\"y\n" +
+	"\x0eschema_version\x18\x05 \x01(\x05R\rschemaVersion\"\xa3\x01\n" +
+	"\x17MultiplexWatchesRequest\x12\x19\n" +
+	"\bwatch_id\x18\x01 \x01(\x04R\awatchId\x122\n" +
+	"\x05start\x18\x02 \x01(\v2\x1a.kelda.v1.WatchKeysRequestH\x00R\x05start\x12/\n" +
+	"\x06cancel\x18\x03 \x01(\v2\x15.kelda.v1.CancelWatchH\x00R\x06cancelB\b\n" +
+	"\x06action\"\r\n" +
+	"\vCancelWatch\"K\n" +
+	"\x18MultiplexWatchesResponse\x12/\n" +
+	"\aupdates\x18\x01 \x03(\v2\x15.kelda.v1.WatchUpdateR\aupdates\"\x97\x01\n" +
+	"\vWatchUpdate\x12\x19\n" +
+	"\bwatch_id\x18\x01 \x01(\x04R\awatchId\x127\n" +
+	"\amessage\x18\x02 \x01(\v2\x1b.kelda.v1.WatchKeysResponseH\x00R\amessage\x12*\n" +
+	"\x05error\x18\x03 \x01(\v2\x12.google.rpc.StatusH\x00R\x05errorB\b\n" +
+	"\x06update\"y\n" +
 	"\x13CompactTopicRequest\x12\x14\n" +
 	"\x05topic\x18\x01 \x01(\tR\x05topic\x12\x1e\n" +
 	"\btopic_id\x18\x02 \x01(\x04H\x00R\atopicId\x88\x01\x01\x12\x1f\n" +
@@ -2137,7 +2426,7 @@ const file_kelda_v1_table_service_proto_rawDesc = "" +
 	"\x13COMPACTION_HOLD_AGE\x10\x02\x12\x18\n" +
 	"\x14COMPACTION_HOLD_DISK\x10\x03\x12\x1b\n" +
 	"\x17COMPACTION_HOLD_RESTORE\x10\x04\x12\x1b\n" +
-	"\x17COMPACTION_HOLD_FAILURE\x10\x052\xbd\x05\n" +
+	"\x17COMPACTION_HOLD_FAILURE\x10\x052\x9c\x06\n" +
 	"\fTableService\x12@\n" +
 	"\x06GetKey\x12\x17.kelda.v1.GetKeyRequest\x1a\x18.kelda.v1.GetKeyResponse\"\x03\x90\x02\x01\x12R\n" +
 	"\fBatchGetKeys\x12\x1d.kelda.v1.BatchGetKeysRequest\x1a\x1e.kelda.v1.BatchGetKeysResponse\"\x03\x90\x02\x01\x12;\n" +
@@ -2145,7 +2434,8 @@ const file_kelda_v1_table_service_proto_rawDesc = "" +
 	"\tDeleteKey\x12\x1a.kelda.v1.DeleteKeyRequest\x1a\x1b.kelda.v1.DeleteKeyResponse\x12F\n" +
 	"\bListKeys\x12\x19.kelda.v1.ListKeysRequest\x1a\x1a.kelda.v1.ListKeysResponse\"\x03\x90\x02\x01\x12^\n" +
 	"\x10ListKeyRevisions\x12!.kelda.v1.ListKeyRevisionsRequest\x1a\".kelda.v1.ListKeyRevisionsResponse\"\x03\x90\x02\x01\x12F\n" +
-	"\tWatchKeys\x12\x1a.kelda.v1.WatchKeysRequest\x1a\x1b.kelda.v1.WatchKeysResponse0\x01\x12M\n" +
+	"\tWatchKeys\x12\x1a.kelda.v1.WatchKeysRequest\x1a\x1b.kelda.v1.WatchKeysResponse0\x01\x12]\n" +
+	"\x10MultiplexWatches\x12!.kelda.v1.MultiplexWatchesRequest\x1a\".kelda.v1.MultiplexWatchesResponse(\x010\x01\x12M\n" +
 	"\fCompactTopic\x12\x1d.kelda.v1.CompactTopicRequest\x1a\x1e.kelda.v1.CompactTopicResponse\x12U\n" +
 	"\rDescribeTable\x12\x1e.kelda.v1.DescribeTableRequest\x1a\x1f.kelda.v1.DescribeTableResponse\"\x03\x90\x02\x01Bd\n" +
 	"\vio.kelda.v1P\x01Z1github.com/kelda-io/kelda/gen/go/kelda/v1;keldav1\xaa\x02\bKelda.V1\xca\x02\bKelda\\V1\xea\x02\tKelda::V1b\x06proto3"
@@ -2163,7 +2453,7 @@ func file_kelda_v1_table_service_proto_rawDescGZIP() []byte {
 }
 
 var file_kelda_v1_table_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kelda_v1_table_service_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_kelda_v1_table_service_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_kelda_v1_table_service_proto_goTypes = []any{
 	(CompactionHold)(0),              // 0: kelda.v1.CompactionHold
 	(*KeyEntry)(nil),                 // 1: kelda.v1.KeyEntry
@@ -2183,50 +2473,62 @@ var file_kelda_v1_table_service_proto_goTypes = []any{
 	(*ListKeyRevisionsResponse)(nil), // 15: kelda.v1.ListKeyRevisionsResponse
 	(*WatchKeysRequest)(nil),         // 16: kelda.v1.WatchKeysRequest
 	(*WatchKeysResponse)(nil),        // 17: kelda.v1.WatchKeysResponse
-	(*CompactTopicRequest)(nil),      // 18: kelda.v1.CompactTopicRequest
-	(*CompactTopicResponse)(nil),     // 19: kelda.v1.CompactTopicResponse
-	(*DescribeTableRequest)(nil),     // 20: kelda.v1.DescribeTableRequest
-	(*DescribeTableResponse)(nil),    // 21: kelda.v1.DescribeTableResponse
-	(*TablePartition)(nil),           // 22: kelda.v1.TablePartition
-	(*Header)(nil),                   // 23: kelda.v1.Header
+	(*MultiplexWatchesRequest)(nil),  // 18: kelda.v1.MultiplexWatchesRequest
+	(*CancelWatch)(nil),              // 19: kelda.v1.CancelWatch
+	(*MultiplexWatchesResponse)(nil), // 20: kelda.v1.MultiplexWatchesResponse
+	(*WatchUpdate)(nil),              // 21: kelda.v1.WatchUpdate
+	(*CompactTopicRequest)(nil),      // 22: kelda.v1.CompactTopicRequest
+	(*CompactTopicResponse)(nil),     // 23: kelda.v1.CompactTopicResponse
+	(*DescribeTableRequest)(nil),     // 24: kelda.v1.DescribeTableRequest
+	(*DescribeTableResponse)(nil),    // 25: kelda.v1.DescribeTableResponse
+	(*TablePartition)(nil),           // 26: kelda.v1.TablePartition
+	(*Header)(nil),                   // 27: kelda.v1.Header
+	(*status.Status)(nil),            // 28: google.rpc.Status
 }
 var file_kelda_v1_table_service_proto_depIdxs = []int32{
-	23, // 0: kelda.v1.KeyEntry.headers:type_name -> kelda.v1.Header
+	27, // 0: kelda.v1.KeyEntry.headers:type_name -> kelda.v1.Header
 	1,  // 1: kelda.v1.GetKeyResponse.entry:type_name -> kelda.v1.KeyEntry
 	7,  // 2: kelda.v1.BatchGetKeysResponse.results:type_name -> kelda.v1.KeyResult
 	1,  // 3: kelda.v1.KeyResult.entry:type_name -> kelda.v1.KeyEntry
-	23, // 4: kelda.v1.PutKeyRequest.headers:type_name -> kelda.v1.Header
+	27, // 4: kelda.v1.PutKeyRequest.headers:type_name -> kelda.v1.Header
 	2,  // 5: kelda.v1.PutKeyRequest.writer:type_name -> kelda.v1.KeyWriter
 	2,  // 6: kelda.v1.DeleteKeyRequest.writer:type_name -> kelda.v1.KeyWriter
 	1,  // 7: kelda.v1.ListKeysResponse.entries:type_name -> kelda.v1.KeyEntry
 	1,  // 8: kelda.v1.ListKeyRevisionsResponse.entries:type_name -> kelda.v1.KeyEntry
 	1,  // 9: kelda.v1.WatchKeysResponse.entries:type_name -> kelda.v1.KeyEntry
-	22, // 10: kelda.v1.CompactTopicResponse.partitions:type_name -> kelda.v1.TablePartition
-	22, // 11: kelda.v1.DescribeTableResponse.partitions:type_name -> kelda.v1.TablePartition
-	0,  // 12: kelda.v1.TablePartition.hold:type_name -> kelda.v1.CompactionHold
-	3,  // 13: kelda.v1.TableService.GetKey:input_type -> kelda.v1.GetKeyRequest
-	5,  // 14: kelda.v1.TableService.BatchGetKeys:input_type -> kelda.v1.BatchGetKeysRequest
-	8,  // 15: kelda.v1.TableService.PutKey:input_type -> kelda.v1.PutKeyRequest
-	10, // 16: kelda.v1.TableService.DeleteKey:input_type -> kelda.v1.DeleteKeyRequest
-	12, // 17: kelda.v1.TableService.ListKeys:input_type -> kelda.v1.ListKeysRequest
-	14, // 18: kelda.v1.TableService.ListKeyRevisions:input_type -> kelda.v1.ListKeyRevisionsRequest
-	16, // 19: kelda.v1.TableService.WatchKeys:input_type -> kelda.v1.WatchKeysRequest
-	18, // 20: kelda.v1.TableService.CompactTopic:input_type -> kelda.v1.CompactTopicRequest
-	20, // 21: kelda.v1.TableService.DescribeTable:input_type -> kelda.v1.DescribeTableRequest
-	4,  // 22: kelda.v1.TableService.GetKey:output_type -> kelda.v1.GetKeyResponse
-	6,  // 23: kelda.v1.TableService.BatchGetKeys:output_type -> kelda.v1.BatchGetKeysResponse
-	9,  // 24: kelda.v1.TableService.PutKey:output_type -> kelda.v1.PutKeyResponse
-	11, // 25: kelda.v1.TableService.DeleteKey:output_type -> kelda.v1.DeleteKeyResponse
-	13, // 26: kelda.v1.TableService.ListKeys:output_type -> kelda.v1.ListKeysResponse
-	15, // 27: kelda.v1.TableService.ListKeyRevisions:output_type -> kelda.v1.ListKeyRevisionsResponse
-	17, // 28: kelda.v1.TableService.WatchKeys:output_type -> kelda.v1.WatchKeysResponse
-	19, // 29: kelda.v1.TableService.CompactTopic:output_type -> kelda.v1.CompactTopicResponse
-	21, // 30: kelda.v1.TableService.DescribeTable:output_type -> kelda.v1.DescribeTableResponse
-	22, // [22:31] is the sub-list for method output_type
-	13, // [13:22] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	16, // 10: kelda.v1.MultiplexWatchesRequest.start:type_name -> kelda.v1.WatchKeysRequest
+	19, // 11: kelda.v1.MultiplexWatchesRequest.cancel:type_name -> kelda.v1.CancelWatch
+	21, // 12: kelda.v1.MultiplexWatchesResponse.updates:type_name -> kelda.v1.WatchUpdate
+	17, // 13: kelda.v1.WatchUpdate.message:type_name -> kelda.v1.WatchKeysResponse
+	28, // 14: kelda.v1.WatchUpdate.error:type_name -> google.rpc.Status
+	26, // 15: kelda.v1.CompactTopicResponse.partitions:type_name -> kelda.v1.TablePartition
+	26, // 16: kelda.v1.DescribeTableResponse.partitions:type_name -> kelda.v1.TablePartition
+	0,  // 17: kelda.v1.TablePartition.hold:type_name -> kelda.v1.CompactionHold
+	3,  // 18: kelda.v1.TableService.GetKey:input_type -> kelda.v1.GetKeyRequest
+	5,  // 19: kelda.v1.TableService.BatchGetKeys:input_type -> kelda.v1.BatchGetKeysRequest
+	8,  // 20: kelda.v1.TableService.PutKey:input_type -> kelda.v1.PutKeyRequest
+	10, // 21: kelda.v1.TableService.DeleteKey:input_type -> kelda.v1.DeleteKeyRequest
+	12, // 22: kelda.v1.TableService.ListKeys:input_type -> kelda.v1.ListKeysRequest
+	14, // 23: kelda.v1.TableService.ListKeyRevisions:input_type -> kelda.v1.ListKeyRevisionsRequest
+	16, // 24: kelda.v1.TableService.WatchKeys:input_type -> kelda.v1.WatchKeysRequest
+	18, // 25: kelda.v1.TableService.MultiplexWatches:input_type -> kelda.v1.MultiplexWatchesRequest
+	22, // 26: kelda.v1.TableService.CompactTopic:input_type -> kelda.v1.CompactTopicRequest
+	24, // 27: kelda.v1.TableService.DescribeTable:input_type -> kelda.v1.DescribeTableRequest
+	4,  // 28: kelda.v1.TableService.GetKey:output_type -> kelda.v1.GetKeyResponse
+	6,  // 29: kelda.v1.TableService.BatchGetKeys:output_type -> kelda.v1.BatchGetKeysResponse
+	9,  // 30: kelda.v1.TableService.PutKey:output_type -> kelda.v1.PutKeyResponse
+	11, // 31: kelda.v1.TableService.DeleteKey:output_type -> kelda.v1.DeleteKeyResponse
+	13, // 32: kelda.v1.TableService.ListKeys:output_type -> kelda.v1.ListKeysResponse
+	15, // 33: kelda.v1.TableService.ListKeyRevisions:output_type -> kelda.v1.ListKeyRevisionsResponse
+	17, // 34: kelda.v1.TableService.WatchKeys:output_type -> kelda.v1.WatchKeysResponse
+	20, // 35: kelda.v1.TableService.MultiplexWatches:output_type -> kelda.v1.MultiplexWatchesResponse
+	23, // 36: kelda.v1.TableService.CompactTopic:output_type -> kelda.v1.CompactTopicResponse
+	25, // 37: kelda.v1.TableService.DescribeTable:output_type -> kelda.v1.DescribeTableResponse
+	28, // [28:38] is the sub-list for method output_type
+	18, // [18:28] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_kelda_v1_table_service_proto_init() }
@@ -2255,16 +2557,24 @@ func file_kelda_v1_table_service_proto_init() {
 		(*WatchKeysRequest_Key)(nil),
 		(*WatchKeysRequest_Prefix)(nil),
 	}
-	file_kelda_v1_table_service_proto_msgTypes[17].OneofWrappers = []any{}
-	file_kelda_v1_table_service_proto_msgTypes[19].OneofWrappers = []any{}
+	file_kelda_v1_table_service_proto_msgTypes[17].OneofWrappers = []any{
+		(*MultiplexWatchesRequest_Start)(nil),
+		(*MultiplexWatchesRequest_Cancel)(nil),
+	}
+	file_kelda_v1_table_service_proto_msgTypes[20].OneofWrappers = []any{
+		(*WatchUpdate_Message)(nil),
+		(*WatchUpdate_Error)(nil),
+	}
 	file_kelda_v1_table_service_proto_msgTypes[21].OneofWrappers = []any{}
+	file_kelda_v1_table_service_proto_msgTypes[23].OneofWrappers = []any{}
+	file_kelda_v1_table_service_proto_msgTypes[25].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kelda_v1_table_service_proto_rawDesc), len(file_kelda_v1_table_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   22,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

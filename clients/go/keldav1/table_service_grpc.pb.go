@@ -26,6 +26,7 @@ const (
 	TableService_ListKeys_FullMethodName         = "/kelda.v1.TableService/ListKeys"
 	TableService_ListKeyRevisions_FullMethodName = "/kelda.v1.TableService/ListKeyRevisions"
 	TableService_WatchKeys_FullMethodName        = "/kelda.v1.TableService/WatchKeys"
+	TableService_MultiplexWatches_FullMethodName = "/kelda.v1.TableService/MultiplexWatches"
 	TableService_CompactTopic_FullMethodName     = "/kelda.v1.TableService/CompactTopic"
 	TableService_DescribeTable_FullMethodName    = "/kelda.v1.TableService/DescribeTable"
 )
@@ -68,6 +69,12 @@ type TableServiceClient interface {
 	//
 	// The first message comes at once, and another at least every 5 seconds. After 15 seconds of silence or a retryable error, resume.
 	WatchKeys(ctx context.Context, in *WatchKeysRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchKeysResponse], error)
+	// Runs many watches of one topic on one stream, at a lower cost than a WatchKeys for each. Read the responses while you send.
+	//
+	// The first request starts a watch, within 10 seconds. A response comes at least every 5 seconds, and the message of an idle
+	// watch only every 30. If the stream ends, start each watch on a new one with its resume token. After the client has closed its
+	// side, the watches go on.
+	MultiplexWatches(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[MultiplexWatchesRequest, MultiplexWatchesResponse], error)
 	// Asks for a pass of compaction over the present records of all partitions, and does not wait for it. Call DescribeTable until no
 	// partition is compacting. A new leader continues a pass, but may forget a request that was still waiting for its turn.
 	// COMPACTION_DISABLED without TopicConfig.compact, unless it accepts a loss in a topic with a key index.
@@ -163,6 +170,19 @@ func (c *tableServiceClient) WatchKeys(ctx context.Context, in *WatchKeysRequest
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type TableService_WatchKeysClient = grpc.ServerStreamingClient[WatchKeysResponse]
 
+func (c *tableServiceClient) MultiplexWatches(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[MultiplexWatchesRequest, MultiplexWatchesResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &TableService_ServiceDesc.Streams[1], TableService_MultiplexWatches_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[MultiplexWatchesRequest, MultiplexWatchesResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type TableService_MultiplexWatchesClient = grpc.BidiStreamingClient[MultiplexWatchesRequest, MultiplexWatchesResponse]
+
 func (c *tableServiceClient) CompactTopic(ctx context.Context, in *CompactTopicRequest, opts ...grpc.CallOption) (*CompactTopicResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CompactTopicResponse)
@@ -221,6 +241,12 @@ type TableServiceServer interface {
 	//
 	// The first message comes at once, and another at least every 5 seconds. After 15 seconds of silence or a retryable error, resume.
 	WatchKeys(*WatchKeysRequest, grpc.ServerStreamingServer[WatchKeysResponse]) error
+	// Runs many watches of one topic on one stream, at a lower cost than a WatchKeys for each. Read the responses while you send.
+	//
+	// The first request starts a watch, within 10 seconds. A response comes at least every 5 seconds, and the message of an idle
+	// watch only every 30. If the stream ends, start each watch on a new one with its resume token. After the client has closed its
+	// side, the watches go on.
+	MultiplexWatches(grpc.BidiStreamingServer[MultiplexWatchesRequest, MultiplexWatchesResponse]) error
 	// Asks for a pass of compaction over the present records of all partitions, and does not wait for it. Call DescribeTable until no
 	// partition is compacting. A new leader continues a pass, but may forget a request that was still waiting for its turn.
 	// COMPACTION_DISABLED without TopicConfig.compact, unless it accepts a loss in a topic with a key index.
@@ -257,6 +283,9 @@ func (UnimplementedTableServiceServer) ListKeyRevisions(context.Context, *ListKe
 }
 func (UnimplementedTableServiceServer) WatchKeys(*WatchKeysRequest, grpc.ServerStreamingServer[WatchKeysResponse]) error {
 	return status.Error(codes.Unimplemented, "method WatchKeys not implemented")
+}
+func (UnimplementedTableServiceServer) MultiplexWatches(grpc.BidiStreamingServer[MultiplexWatchesRequest, MultiplexWatchesResponse]) error {
+	return status.Error(codes.Unimplemented, "method MultiplexWatches not implemented")
 }
 func (UnimplementedTableServiceServer) CompactTopic(context.Context, *CompactTopicRequest) (*CompactTopicResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CompactTopic not implemented")
@@ -404,6 +433,13 @@ func _TableService_WatchKeys_Handler(srv interface{}, stream grpc.ServerStream) 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type TableService_WatchKeysServer = grpc.ServerStreamingServer[WatchKeysResponse]
 
+func _TableService_MultiplexWatches_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(TableServiceServer).MultiplexWatches(&grpc.GenericServerStream[MultiplexWatchesRequest, MultiplexWatchesResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type TableService_MultiplexWatchesServer = grpc.BidiStreamingServer[MultiplexWatchesRequest, MultiplexWatchesResponse]
+
 func _TableService_CompactTopic_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CompactTopicRequest)
 	if err := dec(in); err != nil {
@@ -485,6 +521,12 @@ var TableService_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "WatchKeys",
 			Handler:       _TableService_WatchKeys_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "MultiplexWatches",
+			Handler:       _TableService_MultiplexWatches_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "kelda/v1/table_service.proto",

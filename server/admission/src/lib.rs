@@ -40,5 +40,5 @@ pub use peer_identity::{
 pub use pool::{Full, Kind, Pool, Taken};
 pub use quota::{Exceeded, FromRoute, Limiter, Usage};
 pub use receive::{Arriving, PUBLIC_BYTES_MAX, ReceiveBody, Received};
-pub use shed::ShedConfig;
+pub use shed::{ShedConfig, WatchPermits};
 pub use slow_link::SlowLink;

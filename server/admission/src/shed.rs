@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use http::{Request, Response, StatusCode, header::RETRY_AFTER};
+use http::{Extensions, Request, Response, StatusCode, header::RETRY_AFTER};
 use kelda_proto::v1::ErrorReason;
 use kelda_telemetry::{Metrics, Shed};
 use pin_project_lite::pin_project;
@@ -34,6 +34,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 const PROBES_MAX: usize = 1024;
 const WATCH: &str = "/grpc.health.v1.Health/Watch";
 const WATCH_KEYS: &str = "/kelda.v1.TableService/WatchKeys";
+const MULTIPLEX_WATCHES: &str = "/kelda.v1.TableService/MultiplexWatches";
 
 /// How much may go on at a time, in the node as a whole.
 #[derive(Clone, Copy, Debug)]
@@ -69,6 +70,27 @@ pub(super) struct ShedLayer {
     watches: Arc<Pool>,
     probes: Arc<Pool>,
     pages: bool,
+}
+
+/// The permits for the watches of a multiplexed stream, which has this among its extensions.
+#[derive(Clone, Debug)]
+pub struct WatchPermits(Arc<Pool>, Arc<Metrics>);
+
+impl WatchPermits {
+    /// Those of the stream with these extensions.
+    pub fn of(stream: &Extensions) -> Self {
+        let permits = stream.get().cloned();
+        permits.expect("the layer has admitted the stream")
+    }
+
+    /// Takes the permit of one watch.
+    pub fn take(&self, client: &Arc<Client>) -> Result<Taken, Box<Reply>> {
+        let Self(pool, metrics) = self;
+        pool.take(client, 1).map_err(|full| {
+            metrics.rpc().shed(Shed::Watch);
+            Box::new(overloaded(full, "watches"))
+        })
+    }
 }
 
 /// See the module.
@@ -121,7 +143,7 @@ impl ShedLayer {
         }
     }
 
-    fn permit<Q>(&self, request: &Request<Q>) -> Result<Taken, Box<Reply>> {
+    fn permit<Q>(&self, request: &mut Request<Q>) -> Result<Taken, Box<Reply>> {
         let path = request.uri().path();
         let method = self.methods.get(path);
         let is_check = match self.pages {
@@ -136,6 +158,10 @@ impl ShedLayer {
         } else if self.pages || method.probe {
             (&self.probes, Shed::Probe, "probes")
         } else if method.streaming && path == WATCH_KEYS {
+            (&self.key_watches, Shed::Watch, "watches")
+        } else if method.streaming && path == MULTIPLEX_WATCHES {
+            let permits = WatchPermits(Arc::clone(&self.key_watches), Arc::clone(&self.metrics));
+            request.extensions_mut().insert(permits);
             (&self.key_watches, Shed::Watch, "watches")
         } else if method.streaming {
             (&self.streams, Shed::Stream, "streams")
@@ -202,8 +228,8 @@ where
         self.inner.poll_ready(cx)
     }
 
-    fn call(&mut self, request: Request<Q>) -> Self::Future {
-        match self.layer.permit(&request) {
+    fn call(&mut self, mut request: Request<Q>) -> Self::Future {
+        match self.layer.permit(&mut request) {
             Ok(permit) => ShedFuture::Running {
                 inner: self.inner.call(request),
                 permit: Some(permit),

@@ -142,7 +142,9 @@ pub use read::{
 };
 pub use schemas::{DECODED_BYTES_MAX, SchemaAdmin};
 pub use stats::Stats;
-pub use tables::{KEYS_PAGE_BYTES_MAX, KeyReader, KeyWatch, KeyWrite, Tables};
+pub use tables::{
+    KEYS_PAGE_BYTES_MAX, KeyReader, KeyWatch, KeyWrite, Tables, WATCH_HEARTBEAT_INTERVAL,
+};
 pub use tier::TierConfig;
 pub use topics::{Location, TopicAdmin};
 pub use transactions::participant::Participants;

@@ -1,9 +1,9 @@
 //! `kelda.v1.ConsumeService`.
 
-use std::{future, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures::{FutureExt as _, stream::empty};
+use futures::FutureExt as _;
 use kelda_admission::{Answer, Client, Pool, auth::Authorizer};
 use kelda_broker::{
     ConsumerGroups, Cost, Error, Fetch, Fetched, Proof, Quotas, Reader, Start, TableError,
@@ -19,15 +19,14 @@ use kelda_storage::Damage;
 use kelda_telemetry::Trace;
 use kelda_types::{Offset, PartitionNumber, TopicId};
 use tokio_util::sync::CancellationToken;
-use tonic::{Request, Response, body::Body};
-use tower::service_fn;
+use tonic::{Request, body::Body};
 
 use super::{
     answers::room_of,
     consume_stream::{self, Share},
     convert::{self, Format},
     encoded::{Encoded, FETCHED_RECORDS},
-    framing::{Requests, grpc, responses},
+    framing::{duplex, grpc},
     legacy::is_legacy,
     measured::measured,
     methods::{Answered, Answering, ConsumeService, Incoming, respond},
@@ -133,37 +132,19 @@ impl ClientConsume {
         respond(events.await)
     }
 
-    /// tonic checks the request's headers and makes those of the response; both bodies go past it, see `framing.rs`. The hello is
-    /// awaited in the stream: a client may wait for the headers before it says anything.
     async fn subscribe(self, request: Incoming) -> ::http::Response<Body> {
-        let (head, body) = request.into_parts();
-        let room = body.received();
-        let mut accepted = None;
-        let service = service_fn(|request: Request<_>| {
-            accepted = Some((room_of(&request), Client::of(request.extensions())));
-            future::ready(Ok(Response::new(empty())))
-        });
-        let response = grpc(Untyped)
-            .streaming(service, ::http::Request::from_parts(head, Body::empty()))
-            .await;
-        let Some((answer, client)) = accepted else {
-            return response;
-        };
-        let (requests, share) = (
-            Requests::new(Body::new(body)).counted(room, rpc::Subscribe::SHAPE),
-            Share::new(&self.partitions, &client),
-        );
-        response.map(|_| {
-            responses(subscribe::responses(
+        let respond = |call: Request<()>, requests| {
+            subscribe::responses(
                 self.consumer_groups,
                 (self.reader, self.throttle),
                 self.authorizer,
                 self.stopping,
                 requests,
-                answer,
-                share,
-            ))
-        })
+                room_of(&call),
+                Share::new(&self.partitions, &Client::of(call.extensions())),
+            )
+        };
+        duplex(request, rpc::Subscribe::SHAPE, respond).await
     }
 
     async fn fetched(

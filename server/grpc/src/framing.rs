@@ -11,7 +11,7 @@ use std::{
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use futures::{
-    StreamExt as _,
+    StreamExt as _, future,
     stream::{self, BoxStream},
 };
 use http::{HeaderMap, HeaderValue, Response, header::CONTENT_TYPE};
@@ -21,8 +21,9 @@ use kelda_admission::{Received, reply::Reply, too_large, undecodable};
 use kelda_connect::Gathered;
 use kelda_proto::{codec::Guard, limits::REQUEST_BYTES_MAX, shape::Shape, v1::ErrorReason};
 use tonic::{Status, body::Body, codec::Codec, server::Grpc};
+use tower::service_fn;
 
-use super::{measured::refusal, status::trailers};
+use super::{measured::refusal, methods::Incoming, status::trailers, untyped::Untyped};
 
 /// Bytes before each message: a flag and the length.
 pub(super) const PREFIX_BYTES: usize = 5;
@@ -32,6 +33,29 @@ const SHORT_BYTES_MAX: usize = 4 << 10;
 /// tonic's part of a call that a raw handler serves.
 pub(super) fn grpc<C: Codec>(codec: C) -> Grpc<C> {
     Grpc::new(codec).max_decoding_message_size(REQUEST_BYTES_MAX)
+}
+
+/// Serves a stream in both directions. tonic checks the request's headers and makes those of the response; both bodies go past it.
+/// The response begins at once: a client may wait for its headers before it says anything.
+pub(super) async fn duplex(
+    request: Incoming,
+    shape: Shape,
+    respond: impl FnOnce(tonic::Request<()>, Requests) -> BoxStream<'static, Result<Bytes, Status>>,
+) -> Response<Body> {
+    let (head, body) = request.into_parts();
+    let mut accepted = None;
+    let service = service_fn(|request: tonic::Request<_>| {
+        accepted = Some(request.map(drop));
+        future::ready(Ok(tonic::Response::new(stream::empty())))
+    });
+    let headers = http::Request::from_parts(head, Body::empty());
+    let response = grpc(Untyped).streaming(service, headers).await;
+    let Some(call) = accepted else {
+        return response;
+    };
+    let room = body.received();
+    let requests = Requests::new(Body::new(body)).counted(room, shape);
+    response.map(|_| responses(respond(call, requests)))
 }
 
 /// The length that a message announces, after its prefix has come.
@@ -145,12 +169,26 @@ pub(super) fn responses(messages: BoxStream<'static, Result<Bytes, Status>>) -> 
 
 /// A message with its prefix, in a buffer of its own size.
 pub(super) fn framed(message: &impl prost::Message) -> Bytes {
-    let length = message.encoded_len();
+    let mut bytes = prefix(message.encoded_len());
+    message.encode(&mut bytes).expect("a vector grows");
+    bytes.into()
+}
+
+/// The same for encoded messages of one type, which a decoder merges into one.
+pub(super) fn framed_parts(parts: &[Vec<u8>]) -> Bytes {
+    let mut bytes = prefix(parts.iter().map(Vec::len).sum());
+    for part in parts {
+        bytes.extend_from_slice(part);
+    }
+    bytes.into()
+}
+
+/// A prefix, with room for its message.
+fn prefix(length: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
     bytes.put_u8(0);
     bytes.put_u32(u32::try_from(length).expect("responses are far smaller than 4 GiB"));
-    message.encode(&mut bytes).expect("a vector grows");
-    bytes.into()
+    bytes
 }
 
 /// The response of a unary call. tonic would allocate 8 KiB for it.

@@ -124,6 +124,15 @@ fn about_tables(call: &str) -> Vec<u8> {
             keys: vec!["key".into(); 3],
             topic_id: None,
         }),
+        "MultiplexWatches" => framed(&v1::MultiplexWatchesRequest {
+            watch_id: 1,
+            action: Some(v1::multiplex_watches_request::Action::Start(
+                v1::WatchKeysRequest {
+                    topic,
+                    ..Default::default()
+                },
+            )),
+        }),
         "CompactTopic" | "DescribeTable" => framed(&v1::CompactTopicRequest {
             topic,
             ..Default::default()

@@ -1656,6 +1656,22 @@ type WatchKeysRequest_Prefix = stubs.WatchKeysRequest_Prefix
 
 type WatchKeysResponse = stubs.WatchKeysResponse
 
+type MultiplexWatchesRequest = stubs.MultiplexWatchesRequest
+
+type MultiplexWatchesRequest_Start = stubs.MultiplexWatchesRequest_Start
+
+type MultiplexWatchesRequest_Cancel = stubs.MultiplexWatchesRequest_Cancel
+
+type CancelWatch = stubs.CancelWatch
+
+type MultiplexWatchesResponse = stubs.MultiplexWatchesResponse
+
+type WatchUpdate = stubs.WatchUpdate
+
+type WatchUpdate_Message = stubs.WatchUpdate_Message
+
+type WatchUpdate_Error = stubs.WatchUpdate_Error
+
 type CompactTopicRequest = stubs.CompactTopicRequest
 
 type CompactTopicResponse = stubs.CompactTopicResponse
@@ -1682,6 +1698,8 @@ const TableService_ListKeyRevisions_FullMethodName = stubs.TableService_ListKeyR
 
 const TableService_WatchKeys_FullMethodName = stubs.TableService_WatchKeys_FullMethodName
 
+const TableService_MultiplexWatches_FullMethodName = stubs.TableService_MultiplexWatches_FullMethodName
+
 const TableService_CompactTopic_FullMethodName = stubs.TableService_CompactTopic_FullMethodName
 
 const TableService_DescribeTable_FullMethodName = stubs.TableService_DescribeTable_FullMethodName
@@ -1692,6 +1710,8 @@ var NewTableServiceClient = stubs.NewTableServiceClient
 
 type TableService_WatchKeysClient = stubs.TableService_WatchKeysClient
 
+type TableService_MultiplexWatchesClient = stubs.TableService_MultiplexWatchesClient
+
 type TableServiceServer = stubs.TableServiceServer
 
 type UnimplementedTableServiceServer = stubs.UnimplementedTableServiceServer
@@ -1701,6 +1721,8 @@ type UnsafeTableServiceServer = stubs.UnsafeTableServiceServer
 var RegisterTableServiceServer = stubs.RegisterTableServiceServer
 
 type TableService_WatchKeysServer = stubs.TableService_WatchKeysServer
+
+type TableService_MultiplexWatchesServer = stubs.TableService_MultiplexWatchesServer
 
 var TableService_ServiceDesc = stubs.TableService_ServiceDesc
 

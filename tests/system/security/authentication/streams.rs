@@ -79,6 +79,21 @@ async fn member(channel: SecureChannel, mode: v1::GroupMode) -> Streaming<v1::Su
     opened(ConsumeServiceClient::new(channel).subscribe(requests).await).await
 }
 
+/// The stream outlasts its watch, which the topic refuses.
+async fn watches(channel: SecureChannel) -> Streaming<v1::MultiplexWatchesResponse> {
+    let start = v1::multiplex_watches_request::Action::Start(v1::WatchKeysRequest {
+        topic: TOPIC.to_owned(),
+        ..Default::default()
+    });
+    let first = v1::MultiplexWatchesRequest {
+        watch_id: 1,
+        action: Some(start),
+    };
+    let mut service = v1::table_service_client::TableServiceClient::new(channel);
+    let requests = stream::iter([first]).chain(stream::pending());
+    opened(service.multiplex_watches(requests).await).await
+}
+
 /// Opens calls of all kinds on one connection, and asserts that they end in time once `cause` is over.
 async fn assert_ended(channel: SecureChannel, cause: impl Future, reason: ErrorReason) {
     let mut ends = JoinSet::new();
@@ -91,10 +106,11 @@ async fn assert_ended(channel: SecureChannel, cause: impl Future, reason: ErrorR
     ends.spawn(async move { outcome(service.fetch(request).await).expect_err("ended") });
     ends.spawn(end(member(channel.clone(), v1::GroupMode::Log).await));
     ends.spawn(end(consume(channel.clone()).await));
+    ends.spawn(end(watches(channel.clone()).await));
     ends.spawn(end(producer(channel, stream::pending()).await));
     cause.await;
     let since = Instant::now();
-    assert_eq!(soon("all end", ends.join_all()).await, [reason; 4]);
+    assert_eq!(soon("all end", ends.join_all()).await, [reason; 5]);
     assert!(since.elapsed() < PROMISE, "{:?}", since.elapsed());
 }
 

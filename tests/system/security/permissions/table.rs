@@ -25,6 +25,7 @@ pub(super) struct Row {
 pub(super) fn rows() -> Vec<Row> {
     let hello = |words| message!(SubscribeHello, group: "log", topics: topics(words));
     let ack = message!(Settlement, topic: "orders", lease_id: 1_u64, action: v1::SettleAction::Ack);
+    let start = v1::multiplex_watches_request::Action::Start(message!(WatchKeysRequest, topic: "orders"));
     let message_request = Some(MessageRequest::ListServices(String::new()));
     let list_services = ServerReflectionRequest { host: String::new(), message_request };
     vec![
@@ -60,6 +61,7 @@ pub(super) fn rows() -> Vec<Row> {
         rpc("Table/ListKeys", "consume topic orders", &message!(ListKeysRequest, topic: "orders")),
         rpc("Table/ListKeyRevisions", "consume topic orders", &message!(ListKeyRevisionsRequest, topic: "orders")),
         rpc("Table/WatchKeys", "consume topic orders", &message!(WatchKeysRequest, topic: "orders")),
+        rpc("Table/MultiplexWatches", "consume topic orders", &message!(MultiplexWatchesRequest, watch_id: 1_u64, action: start)),
         rpc("Table/CompactTopic", "manage topic orders", &message!(CompactTopicRequest, topic: "orders")),
         rpc("Table/DescribeTable", "describe topic orders", &message!(DescribeTableRequest, topic: "orders")),
         rpc("Job/AddJob", "produce topic orders, describe group mail", &message!(AddJobRequest, topic: "orders", group: "mail")),

@@ -3,6 +3,7 @@
 mod batches;
 mod limits;
 mod lists;
+mod multiplexed;
 mod recovery;
 mod watches;
 mod writes;

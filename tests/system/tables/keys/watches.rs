@@ -17,11 +17,11 @@ use crate::tables::fixtures::{compact, create, indexed, keyed, produce};
 
 type Watch = Streaming<v1::WatchKeysResponse>;
 
-fn key(key: &str) -> Keys {
+pub(super) fn key(key: &str) -> Keys {
     Keys::Key(bytes(key))
 }
 
-fn prefix(prefix: &str) -> Keys {
+pub(super) fn prefix(prefix: &str) -> Keys {
     Keys::Prefix(bytes(prefix))
 }
 
@@ -51,7 +51,7 @@ async fn next_keys(watch: &mut Watch, count: usize) -> Vec<String> {
 }
 
 /// The node can send it only about one message ahead.
-fn narrow(address: SocketAddr) -> Channel {
+pub(super) fn narrow(address: SocketAddr) -> Channel {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).unwrap();
     endpoint.initial_stream_window_size(16 << 10).connect_lazy()
 }

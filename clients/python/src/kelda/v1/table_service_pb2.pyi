@@ -8,6 +8,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from google.rpc import status_pb2 as _status_pb2
 from kelda.v1 import record_pb2 as _record_pb2
 import builtins as _builtins
 import sys
@@ -780,6 +781,119 @@ class WatchKeysResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___WatchKeysResponse: _TypeAlias = WatchKeysResponse  # noqa: Y015
+
+@_typing.final
+class MultiplexWatchesRequest(_message.Message):
+    """Starts or cancels a watch."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WATCH_ID_FIELD_NUMBER: _builtins.int
+    START_FIELD_NUMBER: _builtins.int
+    CANCEL_FIELD_NUMBER: _builtins.int
+    watch_id: _builtins.int
+    """The client's number for the watch. That of a start MUST be above 0, and above all earlier ones of the stream."""
+    @_builtins.property
+    def start(self) -> Global___WatchKeysRequest:
+        """Starts it. All watches of a stream MUST have the same topic."""
+
+    @_builtins.property
+    def cancel(self) -> Global___CancelWatch:
+        """Ends it, if it still runs. Ignore its updates that are already on their way."""
+
+    def __init__(
+        self,
+        *,
+        watch_id: _builtins.int = ...,
+        start: Global___WatchKeysRequest | None = ...,
+        cancel: Global___CancelWatch | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "cancel", b"cancel", "start", b"start"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "cancel", b"cancel", "start", b"start", "watch_id", b"watch_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_action: _TypeAlias = _typing.Literal["start", "cancel"]  # noqa: Y015
+    _WhichOneofArgType_action: _TypeAlias = _typing.Literal["action", b"action"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_action) -> _WhichOneofReturnType_action | None: ...
+
+Global___MultiplexWatchesRequest: _TypeAlias = MultiplexWatchesRequest  # noqa: Y015
+
+@_typing.final
+class CancelWatch(_message.Message):
+    """Ends a watch."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CancelWatch: _TypeAlias = CancelWatch  # noqa: Y015
+
+@_typing.final
+class MultiplexWatchesResponse(_message.Message):
+    """News for the watches of a stream."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    UPDATES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def updates(self) -> _containers.RepeatedCompositeFieldContainer[Global___WatchUpdate]:
+        """At most one for each watch. None in a heartbeat."""
+
+    def __init__(
+        self,
+        *,
+        updates: _abc.Iterable[Global___WatchUpdate] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["updates", b"updates"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MultiplexWatchesResponse: _TypeAlias = MultiplexWatchesResponse  # noqa: Y015
+
+@_typing.final
+class WatchUpdate(_message.Message):
+    """News for one watch."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WATCH_ID_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    ERROR_FIELD_NUMBER: _builtins.int
+    watch_id: _builtins.int
+    """As in its start."""
+    @_builtins.property
+    def message(self) -> Global___WatchKeysResponse:
+        """Its next message, as in WatchKeys. The first comes at once."""
+
+    @_builtins.property
+    def error(self) -> _status_pb2.Status:
+        """It has ended with an error of WatchKeys. The other watches go on."""
+
+    def __init__(
+        self,
+        *,
+        watch_id: _builtins.int = ...,
+        message: Global___WatchKeysResponse | None = ...,
+        error: _status_pb2.Status | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "message", b"message", "update", b"update"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "message", b"message", "update", b"update", "watch_id", b"watch_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_update: _TypeAlias = _typing.Literal["message", "error"]  # noqa: Y015
+    _WhichOneofArgType_update: _TypeAlias = _typing.Literal["update", b"update"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_update) -> _WhichOneofReturnType_update | None: ...
+
+Global___WatchUpdate: _TypeAlias = WatchUpdate  # noqa: Y015
 
 @_typing.final
 class CompactTopicRequest(_message.Message):

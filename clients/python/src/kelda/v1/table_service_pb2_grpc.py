@@ -79,6 +79,11 @@ class TableServiceStub:
                 request_serializer=kelda_dot_v1_dot_table__service__pb2.WatchKeysRequest.SerializeToString,
                 response_deserializer=kelda_dot_v1_dot_table__service__pb2.WatchKeysResponse.FromString,
                 _registered_method=True)
+        self.MultiplexWatches = channel.stream_stream(
+                '/kelda.v1.TableService/MultiplexWatches',
+                request_serializer=kelda_dot_v1_dot_table__service__pb2.MultiplexWatchesRequest.SerializeToString,
+                response_deserializer=kelda_dot_v1_dot_table__service__pb2.MultiplexWatchesResponse.FromString,
+                _registered_method=True)
         self.CompactTopic = channel.unary_unary(
                 '/kelda.v1.TableService/CompactTopic',
                 request_serializer=kelda_dot_v1_dot_table__service__pb2.CompactTopicRequest.SerializeToString,
@@ -162,6 +167,17 @@ class TableServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def MultiplexWatches(self, request_iterator, context):
+        """Runs many watches of one topic on one stream, at a lower cost than a WatchKeys for each. Read the responses while you send.
+
+        The first request starts a watch, within 10 seconds. A response comes at least every 5 seconds, and the message of an idle
+        watch only every 30. If the stream ends, start each watch on a new one with its resume token. After the client has closed its
+        side, the watches go on.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def CompactTopic(self, request, context):
         """Asks for a pass of compaction over the present records of all partitions, and does not wait for it. Call DescribeTable until no
         partition is compacting. A new leader continues a pass, but may forget a request that was still waiting for its turn.
@@ -215,6 +231,11 @@ def add_TableServiceServicer_to_server(servicer, server):
                     servicer.WatchKeys,
                     request_deserializer=kelda_dot_v1_dot_table__service__pb2.WatchKeysRequest.FromString,
                     response_serializer=kelda_dot_v1_dot_table__service__pb2.WatchKeysResponse.SerializeToString,
+            ),
+            'MultiplexWatches': grpc.stream_stream_rpc_method_handler(
+                    servicer.MultiplexWatches,
+                    request_deserializer=kelda_dot_v1_dot_table__service__pb2.MultiplexWatchesRequest.FromString,
+                    response_serializer=kelda_dot_v1_dot_table__service__pb2.MultiplexWatchesResponse.SerializeToString,
             ),
             'CompactTopic': grpc.unary_unary_rpc_method_handler(
                     servicer.CompactTopic,
@@ -426,6 +447,33 @@ class TableService:
             '/kelda.v1.TableService/WatchKeys',
             kelda_dot_v1_dot_table__service__pb2.WatchKeysRequest.SerializeToString,
             kelda_dot_v1_dot_table__service__pb2.WatchKeysResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def MultiplexWatches(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/kelda.v1.TableService/MultiplexWatches',
+            kelda_dot_v1_dot_table__service__pb2.MultiplexWatchesRequest.SerializeToString,
+            kelda_dot_v1_dot_table__service__pb2.MultiplexWatchesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -70,6 +70,13 @@ class TableServiceStub:
 
     The first message comes at once, and another at least every 5 seconds. After 15 seconds of silence or a retryable error, resume.
     """
+    MultiplexWatches: _grpc.StreamStreamMultiCallable[_table_service_pb2.MultiplexWatchesRequest, _table_service_pb2.MultiplexWatchesResponse]
+    """Runs many watches of one topic on one stream, at a lower cost than a WatchKeys for each. Read the responses while you send.
+
+    The first request starts a watch, within 10 seconds. A response comes at least every 5 seconds, and the message of an idle
+    watch only every 30. If the stream ends, start each watch on a new one with its resume token. After the client has closed its
+    side, the watches go on.
+    """
     CompactTopic: _grpc.UnaryUnaryMultiCallable[_table_service_pb2.CompactTopicRequest, _table_service_pb2.CompactTopicResponse]
     """Asks for a pass of compaction over the present records of all partitions, and does not wait for it. Call DescribeTable until no
     partition is compacting. A new leader continues a pass, but may forget a request that was still waiting for its turn.
@@ -119,6 +126,13 @@ class TableServiceAsyncStub(TableServiceStub):
     has overtaken it, the stream ends with DELETIONS_MISSED. Retention itself causes no entry.
 
     The first message comes at once, and another at least every 5 seconds. After 15 seconds of silence or a retryable error, resume.
+    """
+    MultiplexWatches: _aio.StreamStreamMultiCallable[_table_service_pb2.MultiplexWatchesRequest, _table_service_pb2.MultiplexWatchesResponse]  # type: ignore[assignment]
+    """Runs many watches of one topic on one stream, at a lower cost than a WatchKeys for each. Read the responses while you send.
+
+    The first request starts a watch, within 10 seconds. A response comes at least every 5 seconds, and the message of an idle
+    watch only every 30. If the stream ends, start each watch on a new one with its resume token. After the client has closed its
+    side, the watches go on.
     """
     CompactTopic: _aio.UnaryUnaryMultiCallable[_table_service_pb2.CompactTopicRequest, _table_service_pb2.CompactTopicResponse]  # type: ignore[assignment]
     """Asks for a pass of compaction over the present records of all partitions, and does not wait for it. Call DescribeTable until no
@@ -208,6 +222,19 @@ class TableServiceServicer(metaclass=_abc_1.ABCMeta):
         has overtaken it, the stream ends with DELETIONS_MISSED. Retention itself causes no entry.
 
         The first message comes at once, and another at least every 5 seconds. After 15 seconds of silence or a retryable error, resume.
+        """
+
+    @_abc_1.abstractmethod
+    def MultiplexWatches(
+        self,
+        request_iterator: _MaybeAsyncIterator[_table_service_pb2.MultiplexWatchesRequest],
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_table_service_pb2.MultiplexWatchesResponse], _abc.AsyncIterator[_table_service_pb2.MultiplexWatchesResponse]]:
+        """Runs many watches of one topic on one stream, at a lower cost than a WatchKeys for each. Read the responses while you send.
+
+        The first request starts a watch, within 10 seconds. A response comes at least every 5 seconds, and the message of an idle
+        watch only every 30. If the stream ends, start each watch on a new one with its resume token. After the client has closed its
+        side, the watches go on.
         """
 
     @_abc_1.abstractmethod

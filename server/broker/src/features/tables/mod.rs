@@ -37,7 +37,7 @@ use kelda_telemetry::Metrics;
 use kelda_types::{Amount, PartitionNumber, TopicId};
 use leader::Call;
 pub use reads::{KEYS_PAGE_BYTES_MAX, KeyReader};
-pub use watch::KeyWatch;
+pub use watch::{KeyWatch, WATCH_HEARTBEAT_INTERVAL};
 pub use writes::KeyWrite;
 
 use crate::{

@@ -31,7 +31,8 @@ use crate::{
     produce::table_rules::{checked_key, partition_of},
 };
 
-const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(4);
+/// A stream of watches is silent for at most so long.
+pub const WATCH_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(4);
 /// Heartbeats are due at multiples of this, so that those of a connection share a write, and all share a timer tick.
 const HEARTBEAT_STEP_NANOS: u128 = 250_000_000;
 const MESSAGE_BYTES: usize = 256 << 10;
@@ -48,6 +49,7 @@ pub struct KeyWatch {
     /// The cursor that is read next. It is not waiting.
     ready: Option<usize>,
     is_current: bool,
+    heartbeat_interval: Duration,
     heartbeat_at: Instant,
 }
 
@@ -81,7 +83,11 @@ impl KeyReader {
     }
 
     /// Starts or resumes a watch.
-    pub async fn watch(self, request: &v1::WatchKeysRequest) -> Result<KeyWatch, Error> {
+    pub async fn watch(
+        self,
+        request: &v1::WatchKeysRequest,
+        heartbeat_interval: Duration,
+    ) -> Result<KeyWatch, Error> {
         let (prefix, is_exact) = match &request.keys {
             Some(Keys::Key(key)) => (checked_key("key", Some(key))?, true),
             Some(Keys::Prefix(prefix)) => (checked_key("prefix", Some(prefix))?, false),
@@ -107,6 +113,7 @@ impl KeyReader {
             ready: None,
             is_current: cursors.iter().all(Cursor::is_current),
             cursors,
+            heartbeat_interval,
             heartbeat_at: Instant::now(),
         };
         (0..watch.cursors.len()).for_each(|at| watch.wait_for(at));
@@ -125,7 +132,7 @@ impl KeyWatch {
         {
             entries = self.read(at, room, answer).await?;
         }
-        self.heartbeat_at = next_heartbeat();
+        self.heartbeat_at = next_heartbeat(self.heartbeat_interval);
         let KeyReader { tables, topic, .. } = &self.keys;
         let topic_id = topic.topic.id.0;
         let now = tables.indexed(&topic.topic.name, Some(topic_id)).await?;
@@ -306,8 +313,8 @@ impl Cursor {
     }
 }
 
-fn next_heartbeat() -> Instant {
+fn next_heartbeat(interval: Duration) -> Instant {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
-    let (origin, latest) = (*ORIGIN, Instant::now() + HEARTBEAT_INTERVAL);
+    let (origin, latest) = (*ORIGIN, Instant::now() + interval);
     latest - Duration::from_nanos_u128((latest - origin).as_nanos() % HEARTBEAT_STEP_NANOS)
 }

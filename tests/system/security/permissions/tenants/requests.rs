@@ -90,6 +90,7 @@ pub(super) static REQUESTS: &[Request] = &[
     request("Table/ListKeys", 1, r#"{"topic": "<topic>", "topicId": <id>}"#),
     request("Table/ListKeyRevisions", 1, r#"{"topic": "<topic>", "topicId": <id>, "key": "eA=="}"#),
     request("Table/WatchKeys", 1, r#"{"topic": "<topic>", "topicId": <id>}"#),
+    request("Table/MultiplexWatches", 1, r#"{"watchId": 1, "start": {"topic": "<topic>", "topicId": <id>}} {"watchId": 2, "start": {"topic": "<hr>.pay"}}"#),
     request("Table/CompactTopic", 1, r#"{"topic": "<topic>", "topicId": <id>}"#),
     request("Table/DescribeTable", 1, r#"{"topic": "<topic>", "topicId": <id>}"#),
 

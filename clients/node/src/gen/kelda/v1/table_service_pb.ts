@@ -4,6 +4,8 @@
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
+import type { Status } from "../../google/rpc/status_pb.js";
+import { file_google_rpc_status } from "../../google/rpc/status_pb.js";
 import type { Header } from "./record_pb.js";
 import { file_kelda_v1_record } from "./record_pb.js";
 import type { Message } from "@bufbuild/protobuf";
@@ -12,7 +14,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kelda/v1/table_service.proto.
  */
 export const file_kelda_v1_table_service: GenFile = /*@__PURE__*/
-  fileDesc("ChxrZWxkYS92MS90YWJsZV9zZXJ2aWNlLnByb3RvEghrZWxkYS52MSLmAQoIS2V5RW50cnkSCwoDa2V5GAEgASgMEhIKBXZhbHVlGAIgASgMSACIAQESFQoIcmV2aXNpb24YAyABKANIAYgBARIRCglwYXJ0aXRpb24YBCABKAUSIQoHaGVhZGVycxgFIAMoCzIQLmtlbGRhLnYxLkhlYWRlchIUCgx0aW1lc3RhbXBfbXMYBiABKAMSGwoOZXhwaXJlX3RpbWVfbXMYByABKANIAogBARIPCgdleHBpcmVkGAggASgIQggKBl92YWx1ZUILCglfcmV2aXNpb25CEQoPX2V4cGlyZV90aW1lX21zIikKCUtleVdyaXRlchIKCgJpZBgBIAEoCRIQCghzZXF1ZW5jZRgCIAEoBSJcCg1HZXRLZXlSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKA2tleRgCIAEoDEgAiAEBEhUKCHRvcGljX2lkGAMgASgESAGIAQFCBgoEX2tleUILCglfdG9waWNfaWQiXQoOR2V0S2V5UmVzcG9uc2USIQoFZW50cnkYASABKAsyEi5rZWxkYS52MS5LZXlFbnRyeRIQCgh0b3BpY19pZBgCIAEoBBIWCg5zY2hlbWFfdmVyc2lvbhgDIAEoBSJWChNCYXRjaEdldEtleXNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEgwKBGtleXMYAiADKAwSFQoIdG9waWNfaWQYAyABKARIAIgBAUILCglfdG9waWNfaWQiZgoUQmF0Y2hHZXRLZXlzUmVzcG9uc2USJAoHcmVzdWx0cxgBIAMoCzITLmtlbGRhLnYxLktleVJlc3VsdBIQCgh0b3BpY19pZBgCIAEoBBIWCg5zY2hlbWFfdmVyc2lvbhgDIAEoBSIuCglLZXlSZXN1bHQSIQoFZW50cnkYASABKAsyEi5rZWxkYS52MS5LZXlFbnRyeSLPAgoNUHV0S2V5UmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgNrZXkYAiABKAxIAYgBARINCgV2YWx1ZRgDIAEoDBIhCgdoZWFkZXJzGAQgAygLMhAua2VsZGEudjEuSGVhZGVyEhMKBnR0bF9tcxgFIAEoA0gCiAEBEhUKC2lmX3JldmlzaW9uGAYgASgDSAASEwoJaWZfYWJzZW50GAcgASgISAASFAoKaWZfcHJlc2VudBgIIAEoCEgAEhcKD2lkZW1wb3RlbmN5X2tleRgJIAEoCRIjCgZ3cml0ZXIYCiABKAsyEy5rZWxkYS52MS5LZXlXcml0ZXISEgoKanNvbl92YWx1ZRgLIAEoCBIVCgh0b3BpY19pZBgMIAEoBEgDiAEBQgsKCWNvbmRpdGlvbkIGCgRfa2V5QgkKB190dGxfbXNCCwoJX3RvcGljX2lkImwKDlB1dEtleVJlc3BvbnNlEhUKCHJldmlzaW9uGAEgASgDSACIAQESEQoJcGFydGl0aW9uGAIgASgFEhEKCWR1cGxpY2F0ZRgDIAEoCBIQCgh0b3BpY19pZBgEIAEoBEILCglfcmV2aXNpb24i1wEKEERlbGV0ZUtleVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoDa2V5GAIgASgMSAGIAQESFQoLaWZfcmV2aXNpb24YAyABKANIABIUCgppZl9wcmVzZW50GAQgASgISAASFwoPaWRlbXBvdGVuY3lfa2V5GAUgASgJEiMKBndyaXRlchgGIAEoCzITLmtlbGRhLnYxLktleVdyaXRlchIVCgh0b3BpY19pZBgHIAEoBEgCiAEBQgsKCWNvbmRpdGlvbkIGCgRfa2V5QgsKCV90b3BpY19pZCJvChFEZWxldGVLZXlSZXNwb25zZRIVCghyZXZpc2lvbhgBIAEoA0gAiAEBEhEKCXBhcnRpdGlvbhgCIAEoBRIRCglkdXBsaWNhdGUYAyABKAgSEAoIdG9waWNfaWQYBCABKARCCwoJX3JldmlzaW9uIo4BCg9MaXN0S2V5c1JlcXVlc3QSDQoFdG9waWMYASABKAkSDgoGcHJlZml4GAIgASgMEhEKCWtleXNfb25seRgDIAEoCBIRCglwYWdlX3NpemUYBCABKAUSEgoKcGFnZV90b2tlbhgFIAEoCRIVCgh0b3BpY19pZBgGIAEoBEgAiAEBQgsKCV90b3BpY19pZCJ6ChBMaXN0S2V5c1Jlc3BvbnNlEiMKB2VudHJpZXMYASADKAsyEi5rZWxkYS52MS5LZXlFbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSEAoIdG9waWNfaWQYAyABKAQSFgoOc2NoZW1hX3ZlcnNpb24YBCABKAUivQEKF0xpc3RLZXlSZXZpc2lvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKA2tleRgCIAEoDEgAiAEBEhsKDmFmdGVyX3JldmlzaW9uGAMgASgDSAGIAQESEQoJcGFnZV9zaXplGAQgASgFEhIKCnBhZ2VfdG9rZW4YBSABKAkSFQoIdG9waWNfaWQYBiABKARIAogBAUIGCgRfa2V5QhEKD19hZnRlcl9yZXZpc2lvbkILCglfdG9waWNfaWQiggEKGExpc3RLZXlSZXZpc2lvbnNSZXNwb25zZRIjCgdlbnRyaWVzGAEgAygLMhIua2VsZGEudjEuS2V5RW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhAKCHRvcGljX2lkGAMgASgEEhYKDnNjaGVtYV92ZXJzaW9uGAQgASgFIpoBChBXYXRjaEtleXNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KA2tleRgCIAEoDEgAEhAKBnByZWZpeBgDIAEoDEgAEhQKDGNoYW5nZXNfb25seRgEIAEoCBIUCgxyZXN1bWVfdG9rZW4YBSABKAkSFQoIdG9waWNfaWQYBiABKARIAYgBAUIGCgRrZXlzQgsKCV90b3BpY19pZCKJAQoRV2F0Y2hLZXlzUmVzcG9uc2USIwoHZW50cmllcxgBIAMoCzISLmtlbGRhLnYxLktleUVudHJ5Eg8KB2N1cnJlbnQYAiABKAgSFAoMcmVzdW1lX3Rva2VuGAMgASgJEhAKCHRvcGljX2lkGAQgASgEEhYKDnNjaGVtYV92ZXJzaW9uGAUgASgFIl0KE0NvbXBhY3RUb3BpY1JlcXVlc3QSDQoFdG9waWMYASABKAkSFQoIdG9waWNfaWQYAiABKARIAIgBARITCgthY2NlcHRfbG9zcxgDIAEoCEILCglfdG9waWNfaWQiVgoUQ29tcGFjdFRvcGljUmVzcG9uc2USLAoKcGFydGl0aW9ucxgBIAMoCzIYLmtlbGRhLnYxLlRhYmxlUGFydGl0aW9uEhAKCHRvcGljX2lkGAIgASgEIkkKFERlc2NyaWJlVGFibGVSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhUKCHRvcGljX2lkGAIgASgESACIAQFCCwoJX3RvcGljX2lkIlcKFURlc2NyaWJlVGFibGVSZXNwb25zZRIsCgpwYXJ0aXRpb25zGAEgAygLMhgua2VsZGEudjEuVGFibGVQYXJ0aXRpb24SEAoIdG9waWNfaWQYAiABKAQinQMKDlRhYmxlUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoBRIYChBsb2dfc3RhcnRfb2Zmc2V0GAIgASgDEhIKCmVuZF9vZmZzZXQYAyABKAMSGAoQY29tcGFjdGVkX29mZnNldBgEIAEoAxIZChFjb21wYWN0ZWRfcmVjb3JkcxgFIAEoAxIXCg9jb21wYWN0ZWRfYnl0ZXMYBiABKAMSGQoRdG9tYnN0b25lX2hvcml6b24YByABKAMSEgoKY29tcGFjdGluZxgIIAEoCBIYChBwcm9ncmVzc19wZXJjZW50GAkgASgFEiYKBGhvbGQYCiABKA4yGC5rZWxkYS52MS5Db21wYWN0aW9uSG9sZBIWCglrZXlfY291bnQYCyABKANIAIgBARITCgtpbmRleF9ieXRlcxgMIAEoAxIZChFtaXNwbGFjZWRfcmVjb3JkcxgNIAEoAxIYChBoYXNfbG9zdF9yZWNvcmRzGA4gASgIEhsKE2xvc3NfYWNjZXB0X3RpbWVfbXMYDyABKANCDAoKX2tleV9jb3VudCrCAQoOQ29tcGFjdGlvbkhvbGQSHwobQ09NUEFDVElPTl9IT0xEX1VOU1BFQ0lGSUVEEAASIgoeQ09NUEFDVElPTl9IT0xEX0NPTlNVTUVSX0dST1VQEAESFwoTQ09NUEFDVElPTl9IT0xEX0FHRRACEhgKFENPTVBBQ1RJT05fSE9MRF9ESVNLEAMSGwoXQ09NUEFDVElPTl9IT0xEX1JFU1RPUkUQBBIbChdDT01QQUNUSU9OX0hPTERfRkFJTFVSRRAFMr0FCgxUYWJsZVNlcnZpY2USQAoGR2V0S2V5Ehcua2VsZGEudjEuR2V0S2V5UmVxdWVzdBoYLmtlbGRhLnYxLkdldEtleVJlc3BvbnNlIgOQAgESUgoMQmF0Y2hHZXRLZXlzEh0ua2VsZGEudjEuQmF0Y2hHZXRLZXlzUmVxdWVzdBoeLmtlbGRhLnYxLkJhdGNoR2V0S2V5c1Jlc3BvbnNlIgOQAgESOwoGUHV0S2V5Ehcua2VsZGEudjEuUHV0S2V5UmVxdWVzdBoYLmtlbGRhLnYxLlB1dEtleVJlc3BvbnNlEkQKCURlbGV0ZUtleRIaLmtlbGRhLnYxLkRlbGV0ZUtleVJlcXVlc3QaGy5rZWxkYS52MS5EZWxldGVLZXlSZXNwb25zZRJGCghMaXN0S2V5cxIZLmtlbGRhLnYxLkxpc3RLZXlzUmVxdWVzdBoaLmtlbGRhLnYxLkxpc3RLZXlzUmVzcG9uc2UiA5ACARJeChBMaXN0S2V5UmV2aXNpb25zEiEua2VsZGEudjEuTGlzdEtleVJldmlzaW9uc1JlcXVlc3QaIi5rZWxkYS52MS5MaXN0S2V5UmV2aXNpb25zUmVzcG9uc2UiA5ACARJGCglXYXRjaEtleXMSGi5rZWxkYS52MS5XYXRjaEtleXNSZXF1ZXN0Ghsua2VsZGEudjEuV2F0Y2hLZXlzUmVzcG9uc2UwARJNCgxDb21wYWN0VG9waWMSHS5rZWxkYS52MS5Db21wYWN0VG9waWNSZXF1ZXN0Gh4ua2VsZGEudjEuQ29tcGFjdFRvcGljUmVzcG9uc2USVQoNRGVzY3JpYmVUYWJsZRIeLmtlbGRhLnYxLkRlc2NyaWJlVGFibGVSZXF1ZXN0Gh8ua2VsZGEudjEuRGVzY3JpYmVUYWJsZVJlc3BvbnNlIgOQAgFCZAoLaW8ua2VsZGEudjFQAVoxZ2l0aHViLmNvbS9rZWxkYS1pby9rZWxkYS9nZW4vZ28va2VsZGEvdjE7a2VsZGF2MaoCCEtlbGRhLlYxygIIS2VsZGFcVjHqAglLZWxkYTo6VjFiBnByb3RvMw", [file_kelda_v1_record]);
+  fileDesc("ChxrZWxkYS92MS90YWJsZV9zZXJ2aWNlLnByb3RvEghrZWxkYS52MSLmAQoIS2V5RW50cnkSCwoDa2V5GAEgASgMEhIKBXZhbHVlGAIgASgMSACIAQESFQoIcmV2aXNpb24YAyABKANIAYgBARIRCglwYXJ0aXRpb24YBCABKAUSIQoHaGVhZGVycxgFIAMoCzIQLmtlbGRhLnYxLkhlYWRlchIUCgx0aW1lc3RhbXBfbXMYBiABKAMSGwoOZXhwaXJlX3RpbWVfbXMYByABKANIAogBARIPCgdleHBpcmVkGAggASgIQggKBl92YWx1ZUILCglfcmV2aXNpb25CEQoPX2V4cGlyZV90aW1lX21zIikKCUtleVdyaXRlchIKCgJpZBgBIAEoCRIQCghzZXF1ZW5jZRgCIAEoBSJcCg1HZXRLZXlSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKA2tleRgCIAEoDEgAiAEBEhUKCHRvcGljX2lkGAMgASgESAGIAQFCBgoEX2tleUILCglfdG9waWNfaWQiXQoOR2V0S2V5UmVzcG9uc2USIQoFZW50cnkYASABKAsyEi5rZWxkYS52MS5LZXlFbnRyeRIQCgh0b3BpY19pZBgCIAEoBBIWCg5zY2hlbWFfdmVyc2lvbhgDIAEoBSJWChNCYXRjaEdldEtleXNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEgwKBGtleXMYAiADKAwSFQoIdG9waWNfaWQYAyABKARIAIgBAUILCglfdG9waWNfaWQiZgoUQmF0Y2hHZXRLZXlzUmVzcG9uc2USJAoHcmVzdWx0cxgBIAMoCzITLmtlbGRhLnYxLktleVJlc3VsdBIQCgh0b3BpY19pZBgCIAEoBBIWCg5zY2hlbWFfdmVyc2lvbhgDIAEoBSIuCglLZXlSZXN1bHQSIQoFZW50cnkYASABKAsyEi5rZWxkYS52MS5LZXlFbnRyeSLPAgoNUHV0S2V5UmVxdWVzdBINCgV0b3BpYxgBIAEoCRIQCgNrZXkYAiABKAxIAYgBARINCgV2YWx1ZRgDIAEoDBIhCgdoZWFkZXJzGAQgAygLMhAua2VsZGEudjEuSGVhZGVyEhMKBnR0bF9tcxgFIAEoA0gCiAEBEhUKC2lmX3JldmlzaW9uGAYgASgDSAASEwoJaWZfYWJzZW50GAcgASgISAASFAoKaWZfcHJlc2VudBgIIAEoCEgAEhcKD2lkZW1wb3RlbmN5X2tleRgJIAEoCRIjCgZ3cml0ZXIYCiABKAsyEy5rZWxkYS52MS5LZXlXcml0ZXISEgoKanNvbl92YWx1ZRgLIAEoCBIVCgh0b3BpY19pZBgMIAEoBEgDiAEBQgsKCWNvbmRpdGlvbkIGCgRfa2V5QgkKB190dGxfbXNCCwoJX3RvcGljX2lkImwKDlB1dEtleVJlc3BvbnNlEhUKCHJldmlzaW9uGAEgASgDSACIAQESEQoJcGFydGl0aW9uGAIgASgFEhEKCWR1cGxpY2F0ZRgDIAEoCBIQCgh0b3BpY19pZBgEIAEoBEILCglfcmV2aXNpb24i1wEKEERlbGV0ZUtleVJlcXVlc3QSDQoFdG9waWMYASABKAkSEAoDa2V5GAIgASgMSAGIAQESFQoLaWZfcmV2aXNpb24YAyABKANIABIUCgppZl9wcmVzZW50GAQgASgISAASFwoPaWRlbXBvdGVuY3lfa2V5GAUgASgJEiMKBndyaXRlchgGIAEoCzITLmtlbGRhLnYxLktleVdyaXRlchIVCgh0b3BpY19pZBgHIAEoBEgCiAEBQgsKCWNvbmRpdGlvbkIGCgRfa2V5QgsKCV90b3BpY19pZCJvChFEZWxldGVLZXlSZXNwb25zZRIVCghyZXZpc2lvbhgBIAEoA0gAiAEBEhEKCXBhcnRpdGlvbhgCIAEoBRIRCglkdXBsaWNhdGUYAyABKAgSEAoIdG9waWNfaWQYBCABKARCCwoJX3JldmlzaW9uIo4BCg9MaXN0S2V5c1JlcXVlc3QSDQoFdG9waWMYASABKAkSDgoGcHJlZml4GAIgASgMEhEKCWtleXNfb25seRgDIAEoCBIRCglwYWdlX3NpemUYBCABKAUSEgoKcGFnZV90b2tlbhgFIAEoCRIVCgh0b3BpY19pZBgGIAEoBEgAiAEBQgsKCV90b3BpY19pZCJ6ChBMaXN0S2V5c1Jlc3BvbnNlEiMKB2VudHJpZXMYASADKAsyEi5rZWxkYS52MS5LZXlFbnRyeRIXCg9uZXh0X3BhZ2VfdG9rZW4YAiABKAkSEAoIdG9waWNfaWQYAyABKAQSFgoOc2NoZW1hX3ZlcnNpb24YBCABKAUivQEKF0xpc3RLZXlSZXZpc2lvbnNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEhAKA2tleRgCIAEoDEgAiAEBEhsKDmFmdGVyX3JldmlzaW9uGAMgASgDSAGIAQESEQoJcGFnZV9zaXplGAQgASgFEhIKCnBhZ2VfdG9rZW4YBSABKAkSFQoIdG9waWNfaWQYBiABKARIAogBAUIGCgRfa2V5QhEKD19hZnRlcl9yZXZpc2lvbkILCglfdG9waWNfaWQiggEKGExpc3RLZXlSZXZpc2lvbnNSZXNwb25zZRIjCgdlbnRyaWVzGAEgAygLMhIua2VsZGEudjEuS2V5RW50cnkSFwoPbmV4dF9wYWdlX3Rva2VuGAIgASgJEhAKCHRvcGljX2lkGAMgASgEEhYKDnNjaGVtYV92ZXJzaW9uGAQgASgFIpoBChBXYXRjaEtleXNSZXF1ZXN0Eg0KBXRvcGljGAEgASgJEg0KA2tleRgCIAEoDEgAEhAKBnByZWZpeBgDIAEoDEgAEhQKDGNoYW5nZXNfb25seRgEIAEoCBIUCgxyZXN1bWVfdG9rZW4YBSABKAkSFQoIdG9waWNfaWQYBiABKARIAYgBAUIGCgRrZXlzQgsKCV90b3BpY19pZCKJAQoRV2F0Y2hLZXlzUmVzcG9uc2USIwoHZW50cmllcxgBIAMoCzISLmtlbGRhLnYxLktleUVudHJ5Eg8KB2N1cnJlbnQYAiABKAgSFAoMcmVzdW1lX3Rva2VuGAMgASgJEhAKCHRvcGljX2lkGAQgASgEEhYKDnNjaGVtYV92ZXJzaW9uGAUgASgFIosBChdNdWx0aXBsZXhXYXRjaGVzUmVxdWVzdBIQCgh3YXRjaF9pZBgBIAEoBBIrCgVzdGFydBgCIAEoCzIaLmtlbGRhLnYxLldhdGNoS2V5c1JlcXVlc3RIABInCgZjYW5jZWwYAyABKAsyFS5rZWxkYS52MS5DYW5jZWxXYXRjaEgAQggKBmFjdGlvbiINCgtDYW5jZWxXYXRjaCJCChhNdWx0aXBsZXhXYXRjaGVzUmVzcG9uc2USJgoHdXBkYXRlcxgBIAMoCzIVLmtlbGRhLnYxLldhdGNoVXBkYXRlIn4KC1dhdGNoVXBkYXRlEhAKCHdhdGNoX2lkGAEgASgEEi4KB21lc3NhZ2UYAiABKAsyGy5rZWxkYS52MS5XYXRjaEtleXNSZXNwb25zZUgAEiMKBWVycm9yGAMgASgLMhIuZ29vZ2xlLnJwYy5TdGF0dXNIAEIICgZ1cGRhdGUiXQoTQ29tcGFjdFRvcGljUmVxdWVzdBINCgV0b3BpYxgBIAEoCRIVCgh0b3BpY19pZBgCIAEoBEgAiAEBEhMKC2FjY2VwdF9sb3NzGAMgASgIQgsKCV90b3BpY19pZCJWChRDb21wYWN0VG9waWNSZXNwb25zZRIsCgpwYXJ0aXRpb25zGAEgAygLMhgua2VsZGEudjEuVGFibGVQYXJ0aXRpb24SEAoIdG9waWNfaWQYAiABKAQiSQoURGVzY3JpYmVUYWJsZVJlcXVlc3QSDQoFdG9waWMYASABKAkSFQoIdG9waWNfaWQYAiABKARIAIgBAUILCglfdG9waWNfaWQiVwoVRGVzY3JpYmVUYWJsZVJlc3BvbnNlEiwKCnBhcnRpdGlvbnMYASADKAsyGC5rZWxkYS52MS5UYWJsZVBhcnRpdGlvbhIQCgh0b3BpY19pZBgCIAEoBCKdAwoOVGFibGVQYXJ0aXRpb24SEQoJcGFydGl0aW9uGAEgASgFEhgKEGxvZ19zdGFydF9vZmZzZXQYAiABKAMSEgoKZW5kX29mZnNldBgDIAEoAxIYChBjb21wYWN0ZWRfb2Zmc2V0GAQgASgDEhkKEWNvbXBhY3RlZF9yZWNvcmRzGAUgASgDEhcKD2NvbXBhY3RlZF9ieXRlcxgGIAEoAxIZChF0b21ic3RvbmVfaG9yaXpvbhgHIAEoAxISCgpjb21wYWN0aW5nGAggASgIEhgKEHByb2dyZXNzX3BlcmNlbnQYCSABKAUSJgoEaG9sZBgKIAEoDjIYLmtlbGRhLnYxLkNvbXBhY3Rpb25Ib2xkEhYKCWtleV9jb3VudBgLIAEoA0gAiAEBEhMKC2luZGV4X2J5dGVzGAwgASgDEhkKEW1pc3BsYWNlZF9yZWNvcmRzGA0gASgDEhgKEGhhc19sb3N0X3JlY29yZHMYDiABKAgSGwoTbG9zc19hY2NlcHRfdGltZV9tcxgPIAEoA0IMCgpfa2V5X2NvdW50KsIBCg5Db21wYWN0aW9uSG9sZBIfChtDT01QQUNUSU9OX0hPTERfVU5TUEVDSUZJRUQQABIiCh5DT01QQUNUSU9OX0hPTERfQ09OU1VNRVJfR1JPVVAQARIXChNDT01QQUNUSU9OX0hPTERfQUdFEAISGAoUQ09NUEFDVElPTl9IT0xEX0RJU0sQAxIbChdDT01QQUNUSU9OX0hPTERfUkVTVE9SRRAEEhsKF0NPTVBBQ1RJT05fSE9MRF9GQUlMVVJFEAUynAYKDFRhYmxlU2VydmljZRJACgZHZXRLZXkSFy5rZWxkYS52MS5HZXRLZXlSZXF1ZXN0Ghgua2VsZGEudjEuR2V0S2V5UmVzcG9uc2UiA5ACARJSCgxCYXRjaEdldEtleXMSHS5rZWxkYS52MS5CYXRjaEdldEtleXNSZXF1ZXN0Gh4ua2VsZGEudjEuQmF0Y2hHZXRLZXlzUmVzcG9uc2UiA5ACARI7CgZQdXRLZXkSFy5rZWxkYS52MS5QdXRLZXlSZXF1ZXN0Ghgua2VsZGEudjEuUHV0S2V5UmVzcG9uc2USRAoJRGVsZXRlS2V5Ehoua2VsZGEudjEuRGVsZXRlS2V5UmVxdWVzdBobLmtlbGRhLnYxLkRlbGV0ZUtleVJlc3BvbnNlEkYKCExpc3RLZXlzEhkua2VsZGEudjEuTGlzdEtleXNSZXF1ZXN0Ghoua2VsZGEudjEuTGlzdEtleXNSZXNwb25zZSIDkAIBEl4KEExpc3RLZXlSZXZpc2lvbnMSIS5rZWxkYS52MS5MaXN0S2V5UmV2aXNpb25zUmVxdWVzdBoiLmtlbGRhLnYxLkxpc3RLZXlSZXZpc2lvbnNSZXNwb25zZSIDkAIBEkYKCVdhdGNoS2V5cxIaLmtlbGRhLnYxLldhdGNoS2V5c1JlcXVlc3QaGy5rZWxkYS52MS5XYXRjaEtleXNSZXNwb25zZTABEl0KEE11bHRpcGxleFdhdGNoZXMSIS5rZWxkYS52MS5NdWx0aXBsZXhXYXRjaGVzUmVxdWVzdBoiLmtlbGRhLnYxLk11bHRpcGxleFdhdGNoZXNSZXNwb25zZSgBMAESTQoMQ29tcGFjdFRvcGljEh0ua2VsZGEudjEuQ29tcGFjdFRvcGljUmVxdWVzdBoeLmtlbGRhLnYxLkNvbXBhY3RUb3BpY1Jlc3BvbnNlElUKDURlc2NyaWJlVGFibGUSHi5rZWxkYS52MS5EZXNjcmliZVRhYmxlUmVxdWVzdBofLmtlbGRhLnYxLkRlc2NyaWJlVGFibGVSZXNwb25zZSIDkAIBQmQKC2lvLmtlbGRhLnYxUAFaMWdpdGh1Yi5jb20va2VsZGEtaW8va2VsZGEvZ2VuL2dvL2tlbGRhL3YxO2tlbGRhdjGqAghLZWxkYS5WMcoCCEtlbGRhXFYx6gIJS2VsZGE6OlYxYgZwcm90bzM", [file_google_rpc_status, file_kelda_v1_record]);
 
 /**
  * A record of a key.
@@ -851,6 +853,130 @@ export const WatchKeysResponseSchema: GenMessage<WatchKeysResponse> = /*@__PURE_
   messageDesc(file_kelda_v1_table_service, 16);
 
 /**
+ * Starts or cancels a watch.
+ *
+ * @generated from message kelda.v1.MultiplexWatchesRequest
+ */
+export type MultiplexWatchesRequest = Message<"kelda.v1.MultiplexWatchesRequest"> & {
+  /**
+   * The client's number for the watch. That of a start MUST be above 0, and above all earlier ones of the stream.
+   *
+   * @generated from field: uint64 watch_id = 1;
+   */
+  watchId: bigint;
+
+  /**
+   * What to do.
+   *
+   * @generated from oneof kelda.v1.MultiplexWatchesRequest.action
+   */
+  action: {
+    /**
+     * Starts it. All watches of a stream MUST have the same topic.
+     *
+     * @generated from field: kelda.v1.WatchKeysRequest start = 2;
+     */
+    value: WatchKeysRequest;
+    case: "start";
+  } | {
+    /**
+     * Ends it, if it still runs. Ignore its updates that are already on their way.
+     *
+     * @generated from field: kelda.v1.CancelWatch cancel = 3;
+     */
+    value: CancelWatch;
+    case: "cancel";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message kelda.v1.MultiplexWatchesRequest.
+ * Use `create(MultiplexWatchesRequestSchema)` to create a new message.
+ */
+export const MultiplexWatchesRequestSchema: GenMessage<MultiplexWatchesRequest> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_table_service, 17);
+
+/**
+ * Ends a watch.
+ *
+ * @generated from message kelda.v1.CancelWatch
+ */
+export type CancelWatch = Message<"kelda.v1.CancelWatch"> & {
+};
+
+/**
+ * Describes the message kelda.v1.CancelWatch.
+ * Use `create(CancelWatchSchema)` to create a new message.
+ */
+export const CancelWatchSchema: GenMessage<CancelWatch> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_table_service, 18);
+
+/**
+ * News for the watches of a stream.
+ *
+ * @generated from message kelda.v1.MultiplexWatchesResponse
+ */
+export type MultiplexWatchesResponse = Message<"kelda.v1.MultiplexWatchesResponse"> & {
+  /**
+   * At most one for each watch. None in a heartbeat.
+   *
+   * @generated from field: repeated kelda.v1.WatchUpdate updates = 1;
+   */
+  updates: WatchUpdate[];
+};
+
+/**
+ * Describes the message kelda.v1.MultiplexWatchesResponse.
+ * Use `create(MultiplexWatchesResponseSchema)` to create a new message.
+ */
+export const MultiplexWatchesResponseSchema: GenMessage<MultiplexWatchesResponse> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_table_service, 19);
+
+/**
+ * News for one watch.
+ *
+ * @generated from message kelda.v1.WatchUpdate
+ */
+export type WatchUpdate = Message<"kelda.v1.WatchUpdate"> & {
+  /**
+   * As in its start.
+   *
+   * @generated from field: uint64 watch_id = 1;
+   */
+  watchId: bigint;
+
+  /**
+   * The news.
+   *
+   * @generated from oneof kelda.v1.WatchUpdate.update
+   */
+  update: {
+    /**
+     * Its next message, as in WatchKeys. The first comes at once.
+     *
+     * @generated from field: kelda.v1.WatchKeysResponse message = 2;
+     */
+    value: WatchKeysResponse;
+    case: "message";
+  } | {
+    /**
+     * It has ended with an error of WatchKeys. The other watches go on.
+     *
+     * @generated from field: google.rpc.Status error = 3;
+     */
+    value: Status;
+    case: "error";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message kelda.v1.WatchUpdate.
+ * Use `create(WatchUpdateSchema)` to create a new message.
+ */
+export const WatchUpdateSchema: GenMessage<WatchUpdate> = /*@__PURE__*/
+  messageDesc(file_kelda_v1_table_service, 20);
+
+/**
  * Asks for a pass.
  *
  * @generated from message kelda.v1.CompactTopicRequest
@@ -887,7 +1013,7 @@ export type CompactTopicRequest = Message<"kelda.v1.CompactTopicRequest"> & {
  * Use `create(CompactTopicRequestSchema)` to create a new message.
  */
 export const CompactTopicRequestSchema: GenMessage<CompactTopicRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 17);
+  messageDesc(file_kelda_v1_table_service, 21);
 
 /**
  * The leaders have the request.
@@ -915,7 +1041,7 @@ export type CompactTopicResponse = Message<"kelda.v1.CompactTopicResponse"> & {
  * Use `create(CompactTopicResponseSchema)` to create a new message.
  */
 export const CompactTopicResponseSchema: GenMessage<CompactTopicResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 18);
+  messageDesc(file_kelda_v1_table_service, 22);
 
 /**
  * Asks for the state of a table.
@@ -943,7 +1069,7 @@ export type DescribeTableRequest = Message<"kelda.v1.DescribeTableRequest"> & {
  * Use `create(DescribeTableRequestSchema)` to create a new message.
  */
 export const DescribeTableRequestSchema: GenMessage<DescribeTableRequest> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 19);
+  messageDesc(file_kelda_v1_table_service, 23);
 
 /**
  * The state of a table.
@@ -971,7 +1097,7 @@ export type DescribeTableResponse = Message<"kelda.v1.DescribeTableResponse"> & 
  * Use `create(DescribeTableResponseSchema)` to create a new message.
  */
 export const DescribeTableResponseSchema: GenMessage<DescribeTableResponse> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 20);
+  messageDesc(file_kelda_v1_table_service, 24);
 
 /**
  * A partition of a table.
@@ -1090,7 +1216,7 @@ export type TablePartition = Message<"kelda.v1.TablePartition"> & {
  * Use `create(TablePartitionSchema)` to create a new message.
  */
 export const TablePartitionSchema: GenMessage<TablePartition> = /*@__PURE__*/
-  messageDesc(file_kelda_v1_table_service, 21);
+  messageDesc(file_kelda_v1_table_service, 25);
 
 /**
  * Why compaction has stopped before the end of a partition.
@@ -1240,6 +1366,20 @@ export const TableService: GenService<{
     methodKind: "server_streaming";
     input: typeof WatchKeysRequestSchema;
     output: typeof WatchKeysResponseSchema;
+  },
+  /**
+   * Runs many watches of one topic on one stream, at a lower cost than a WatchKeys for each. Read the responses while you send.
+   *
+   * The first request starts a watch, within 10 seconds. A response comes at least every 5 seconds, and the message of an idle
+   * watch only every 30. If the stream ends, start each watch on a new one with its resume token. After the client has closed its
+   * side, the watches go on.
+   *
+   * @generated from rpc kelda.v1.TableService.MultiplexWatches
+   */
+  multiplexWatches: {
+    methodKind: "bidi_streaming";
+    input: typeof MultiplexWatchesRequestSchema;
+    output: typeof MultiplexWatchesResponseSchema;
   },
   /**
    * Asks for a pass of compaction over the present records of all partitions, and does not wait for it. Call DescribeTable until no

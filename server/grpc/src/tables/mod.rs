@@ -1,12 +1,14 @@
 //! `kelda.v1.TableService`.
 
+mod multiplexed;
+
 use std::sync::Arc;
 
 use futures::{FutureExt as _, StreamExt as _, stream};
 use kelda_admission::{Client, Kind, Pool, Taken, auth::Authorizer};
 use kelda_broker::{
     Broker, Error, KEYS_PAGE_BYTES_MAX, KeyReader, KeyWrite, Producer, Proof, Quotas, Tables,
-    Throttle, may,
+    Throttle, WATCH_HEARTBEAT_INTERVAL, may,
 };
 use kelda_connect::Translated;
 use kelda_consensus::CatalogGroup;
@@ -22,7 +24,7 @@ use super::{
     Options,
     answers::{List, room_of},
     consume_stream::Share,
-    framing::{Requests, Single, refuse_compression, single_response},
+    framing::{Requests, Single, duplex, refuse_compression, single_response},
     methods::*,
     produce::{permitted, set_precheck},
     produce_decoder::{Decoder, malformed},
@@ -77,15 +79,15 @@ impl TableApi {
             bytes += headers.fold(0, |sum, (name, it)| sum + name.as_str().len() + it.len());
         }
         let share = Share::new(&self.partitions, &client);
-        let fitting = share.fit(partitions + bytes / PARTITION_BYTES);
-        fitting.map_err(|_| Error::Overloaded {
-            limit: "partitions of watches, which --watches-max bounds",
-        })?;
+        fit_watch(&share, partitions, bytes)?;
+        Ok((share, self.admit_connection(&client)?))
+    }
+
+    fn admit_connection(&self, client: &Arc<Client>) -> Result<Arc<Taken>, Error> {
         let connection = client.watching(&self.connections);
-        let connection = connection.map_err(|_| Error::Overloaded {
+        connection.map_err(|_| Error::Overloaded {
             limit: "connections with watches, which --connections-max bounds",
-        })?;
-        Ok((share, connection))
+        })
     }
 
     async fn put(self: Arc<Self>, request: Incoming) -> Result<http::Response<Body>, Status> {
@@ -172,6 +174,14 @@ fn condition(given: Condition) -> Option<KeyCondition> {
     })
 }
 
+/// Takes the room of a watch that reads so many partitions, and keeps so many bytes of its request.
+fn fit_watch(share: &Share, partitions: usize, bytes: usize) -> Result<(), Error> {
+    let fitting = share.fit(partitions + bytes / PARTITION_BYTES);
+    fitting.map_err(|_| Error::Overloaded {
+        limit: "partitions of watches, which --watches-max bounds",
+    })
+}
+
 impl TableService for TableApi {
     async fn get_key(&self, (proof, request): Call<GetKey>) -> Reply<GetKey> {
         let get = request.get_ref();
@@ -234,7 +244,8 @@ impl TableService for TableApi {
         let reader = self.reader(&request, proof, asked.topic_id).await?;
         let taken = self.admit_watch(&request, reader.partitions_of(asked));
         let taken = taken.map_err(failed)?;
-        let watch = reader.watch(asked).await.map_err(failed)?;
+        let watch = reader.watch(asked, WATCH_HEARTBEAT_INTERVAL).await;
+        let watch = watch.map_err(failed)?;
         // All watches would contend for the lock of the server's token.
         let stopping = self.stopping.child_token();
         let state = Box::new((watch, room_of(&request), stopping, taken));
@@ -245,6 +256,12 @@ impl TableService for TableApi {
             Ok(Some((message, state)))
         });
         Ok(Response::new(messages.boxed()))
+    }
+
+    fn multiplex_watches(self: &Arc<Self>, request: Incoming) -> Answering {
+        let api = Arc::clone(self);
+        let respond = move |call, requests| multiplexed::responses(api, &call, requests);
+        Box::pin(duplex(request, MultiplexWatches::SHAPE, respond).map(Ok))
     }
 
     async fn compact_topic(&self, (proof, request): Call<CompactTopic>) -> Reply<CompactTopic> {
