@@ -24,7 +24,12 @@ Runs = dict[str, list[Figures]]
 # Each with the names of its peers.
 Parts = dict[str, tuple[Callable[[Rig], Measures], str]]
 
-COLUMNS = SYSTEMS | {"etcd": "etcd", "earlier": "earlier build", "second": "second cluster"}
+COLUMNS = SYSTEMS | {
+    "etcd": "etcd",
+    "earlier": "earlier build",
+    "second": "second cluster",
+    "kelda-streams": "Kelda with a stream for each",
+}
 GROWTH = 10
 # A node returns its free pages after one whole interval of 10 s in which it was idle.
 REST_SECONDS = 22

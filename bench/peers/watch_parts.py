@@ -5,7 +5,9 @@ from summary import Figures
 from table_parts import Measures, Parts, Runs, cells
 from table_rig import Rig
 
-SIDES = ("kelda", "etcd", "nats")
+# The side `kelda` puts the watches of a connection on one stream, as etcd's library does.
+STREAM_EACH = "kelda-streams"
+SIDES = ("kelda", STREAM_EACH, "etcd", "nats")
 # NATS makes a consumer for each watch.
 STEP_SECONDS_MAX = 900
 # So many times fewer watch the same key.
@@ -13,10 +15,11 @@ FAN_OUT_PART = 5
 
 
 def step(rig: Rig, name: str, watchers: int) -> Runs:
-    def turn(system: str, _: int) -> Figures:
+    def turn(side: str, _: int) -> Figures:
+        system = "kelda" if side == STREAM_EACH else side
         with rig.servers.start(system) as server:
-            options = ["-step", name, "-watchers", str(watchers)]
-            return rig.client(f"{system}, {name}", system, server, [*options], STEP_SECONDS_MAX)
+            options = ["-step", name, "-watchers", str(watchers), f"-stream-each={side == STREAM_EACH}"]
+            return rig.client(f"{side}, {name}", system, server, [*options], STEP_SECONDS_MAX)
 
     return rig.in_turns(SIDES, turn)
 
@@ -39,7 +42,7 @@ def fan_out(rig: Rig) -> Measures:
     runs = step(rig, "fan-out", count)
     row = f"4. a change reaches {count:,} watchers, p50"
     yield from cells(row, "ms", runs, "p50")
-    rounds = zip(*(runs[side] for side in SIDES), strict=True)
+    rounds = zip(*(runs[side] for side in SIDES if side != STREAM_EACH), strict=True)
     ratios = [own["p50"] / min(it["p50"] for it in peers) for own, *peers in rounds]
     yield measure(f"{row}: ratio", "x the better peer", ratios, at_most=1)
 

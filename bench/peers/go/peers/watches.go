@@ -15,13 +15,16 @@ import (
 	"bench/load"
 )
 
-var watcherCount = flag.Int("watchers", 50_000, "watches of the steps idle-watches and fan-out")
+var (
+	watcherCount = flag.Int("watchers", 50_000, "watches of the steps idle-watches and fan-out")
+	streamEach   = flag.Bool("stream-each", false, "give each of Kelda's watches a stream of its own")
+)
 
 const (
 	// watchesPerConnection stays below the 256 streams that Kelda allows.
 	watchesPerConnection = 250
-	// putTimeMin covers two heartbeats of each watch.
-	putTimeMin = 8 * time.Second
+	// putTimeMin covers a new resume token for each of Kelda's watches.
+	putTimeMin = 30 * time.Second
 	// changesPerSecond leaves the broker idle between two changes.
 	changesPerSecond = 5
 	busyKey          = "busy"

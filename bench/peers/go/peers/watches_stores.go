@@ -29,11 +29,46 @@ func (k keldaKeys) put(key string, value []byte) {
 	load.Must(k.stub.PutKey(ctx, &keldav1.PutKeyRequest{Topic: *topic, Key: []byte(key), Value: value}))
 }
 
+func keldaWatch(key string) *keldav1.WatchKeysRequest {
+	return &keldav1.WatchKeysRequest{Topic: *topic, Keys: &keldav1.WatchKeysRequest_Key{Key: []byte(key)}, ChangesOnly: true}
+}
+
 func (keldaKeys) watch(keys []string, changed func([]byte)) {
 	stub := keldav1.NewTableServiceClient(bareConnection())
+	if *streamEach {
+		watchOnOwnStreams(stub, keys, changed)
+		return
+	}
+	stream := load.Must(stub.MultiplexWatches(ctx))
+	for at, key := range keys {
+		start := &keldav1.MultiplexWatchesRequest_Start{Start: keldaWatch(key)}
+		load.OK(stream.Send(&keldav1.MultiplexWatchesRequest{WatchId: uint64(at) + 1, Action: start}))
+	}
+	receive := func() int {
+		updates := load.Must(stream.Recv()).Updates
+		for _, update := range updates {
+			if update.GetError() != nil {
+				log.Fatalf("Kelda has ended a watch: %v", update)
+			}
+			for _, entry := range update.GetMessage().GetEntries() {
+				changed(entry.Value)
+			}
+		}
+		return len(updates)
+	}
+	for started := 0; started < len(keys); {
+		started += receive()
+	}
+	go func() {
+		for {
+			receive()
+		}
+	}()
+}
+
+func watchOnOwnStreams(stub keldav1.TableServiceClient, keys []string, changed func([]byte)) {
 	for _, key := range keys {
-		request := &keldav1.WatchKeysRequest{Topic: *topic, Keys: &keldav1.WatchKeysRequest_Key{Key: []byte(key)}, ChangesOnly: true}
-		stream := load.Must(stub.WatchKeys(ctx, request))
+		stream := load.Must(stub.WatchKeys(ctx, keldaWatch(key)))
 		load.Must(stream.Recv())
 		go func() {
 			for {
